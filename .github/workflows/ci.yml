@@ -1,4 +1,4 @@
-# Runs the gate. .ci/checks/gate lists its targets, which install their Debian packages.
+# Runs the gate. .ci/checks/gate lists its checks, which install their Debian packages.
 name: CI
 
 on:
@@ -27,7 +27,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the checks build earlier releases
+          fetch-depth: 0 # the checks build the previous release
           persist-credentials: false
       - name: Trust the checkout, which belongs to the user of the runner
         run: git config --system --add safe.directory "$GITHUB_WORKSPACE"

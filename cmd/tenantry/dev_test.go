@@ -409,13 +409,13 @@ func TestDevLineStaysOneLine(t *testing.T) {
 	})
 }
 
-// TestDjango is "make django". The suite creates its databases, and starts its nodes.
+// TestDjango is "make example PART=django". The suite creates its databases, and starts its nodes.
 func TestDjango(t *testing.T) {
 	t.Parallel()
 	const folder = "../../deploy/examples/django"
 	python := os.Getenv("DJANGO_PYTHON")
 	if python == "" {
-		t.Skip("run make django") //nolint:forbidigo // make test needs no Python
+		t.Skip("run make example PART=django") //nolint:forbidigo // make test needs no Python
 	}
 	server := postgrestest.New(t)
 	devDatabase{server}.run(t, "postgres",

@@ -152,11 +152,12 @@ func TestRowSecurityOfTheTestsIsAnError(t *testing.T) {
 	d.authorize().expect(t, 0, "editor", "")
 }
 
-// TestDrivers is "make drivers". Each suite uses parameters, and its driver's own transactions.
+// TestDrivers is "make acceptance PART=drivers". Each suite uses parameters, and its driver's own
+// transactions.
 func TestDrivers(t *testing.T) {
 	t.Parallel()
 	if os.Getenv("DRIVERS") == "" {
-		t.Skip("run make drivers") //nolint:forbidigo // make test needs no other language
+		t.Skip("run make acceptance PART=drivers") //nolint:forbidigo // make test needs only Go
 	}
 	p := startProxiedNode(t)
 	const python = `

@@ -12,8 +12,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// "make e2e" shows that each alert notices its fault, and "make monitoring" that each query has
-// data. The tests here find names that no node has, and missing texts.
+// "make chaos PART=e2e" shows that each alert notices its fault, and "make monitoring" that each
+// query has data. The tests here find names that no node has, and missing texts.
 
 const monitoring = repository + "/deploy/monitoring/"
 

@@ -1,4 +1,4 @@
-# "make generate-ts" runs this in the root of the repository.
+# "make generate" runs this in the root of the repository.
 version: v2
 clean: true
 inputs:

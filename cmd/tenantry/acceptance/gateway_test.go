@@ -17,7 +17,7 @@ import (
 )
 
 // TestProxies runs the configurations of docs/gateway.md in the proxies that PROXIES names.
-// "make proxies" installs the default ones.
+// "make acceptance PART=proxies" installs the default ones.
 func TestProxies(t *testing.T) {
 	for name := range strings.FieldsSeq(cmp.Or(os.Getenv("PROXIES"), "nginx caddy ingress-nginx")) {
 		t.Run(name, func(t *testing.T) {

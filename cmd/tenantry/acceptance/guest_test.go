@@ -21,7 +21,8 @@ import (
 )
 
 // TestGuest plays each script in testdata/guest without Tenantry, and then with it. The application
-// must see the same rows, command tags, notices, errors, and output. "make guest" runs it.
+// must see the same rows, command tags, notices, errors, and output. "make acceptance PART=guest"
+// runs it.
 //
 // A script begins after setup/schema.script. It has these steps, which go on in indented lines:
 //

@@ -1,4 +1,4 @@
-// Measures what open pages cost their node. "make console-cost" runs it. It needs Linux.
+// Measures what open pages cost their node. "make console PART=cost" runs it. It needs Linux.
 
 import { readdirSync, readFileSync } from "node:fs";
 import { setTimeout as wait } from "node:timers/promises";

@@ -1,4 +1,4 @@
-// Takes the images in docs/images. "make console-images" runs it.
+// Takes the images in docs/images. "make console PART=images" runs it.
 
 import { mkdirSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 )
 
 const (
@@ -28,21 +30,30 @@ func read(t *testing.T, file string) string {
 
 // A new check must not stay outside of both lists.
 func TestEachCheckIsInOneList(t *testing.T) {
-	noChecks := strings.Fields(`build install demo fmt generate generate-ts console console-images
+	noChecks := strings.Fields(`build install demo fmt generate console-build console-images
 		release-files deb ci release-check help`)
-	listed := regexp.MustCompile(`(?m)^[a-z]\S*`).FindAllString(
-		read(t, folder+"gate")+read(t, folder+"release-check"), -1)
-	targets := makeTargets(t)
-	got := slices.Sorted(slices.Values(slices.Concat(listed, noChecks)))
-	if slices.Sort(targets); !slices.Equal(got, targets) {
-		t.Errorf("the lists and the targets that check nothing are\n%v\nbut make has\n%v", got, targets)
+	lists := strings.ReplaceAll(read(t, folder+"gate")+read(t, folder+"release-check"), " PART=", "-")
+	got := slices.Concat(captures(`(?m)^([a-z]\S*)`, lists), noChecks)
+
+	want := []string{"race-core", "kubernetes-cluster", "kubernetes-replicas"} // in the Makefile
+	for _, target := range makeTargets(t) {
+		if parts := makeParts(t, target); parts != nil {
+			want = append(want, parts...)
+		} else if target != "kubernetes" {
+			want = append(want, target)
+		}
+	}
+	slices.Sort(got)
+	slices.Sort(want)
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("targets and their parts (-make +lists):\n%s", diff)
 	}
 }
 
 // makefile has targets that note their runs. The files fail, stop, and missing change the second.
 const makefile = `
 first last:
-	@echo $@$(WORD) >>ran
+	@echo $@$(PART)$(WORD) >>ran
 second:
 	@echo $@ >>ran
 	@! test -e stop || { kill -TERM $$(cut -d " " -f 4 /proc/$$PPID/stat); exit 1; }
@@ -58,22 +69,25 @@ func TestRun(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("MAKEFLAGS", "")
 	os.WriteFile("Makefile", []byte(makefile), 0o600)
-	os.WriteFile("list", []byte("# a comment\nfirst\n\nsecond\nlast WORD=!\n"), 0o600)
+	const list = "# a comment\nfirst\n\nsecond\nlast PART=a WORD=!\nlast PART=b\n"
+	os.WriteFile("list", []byte(list), 0o600)
 	for _, step := range []struct {
 		file, from, checks string
 		status             int
 		ran, output        string
 	}{
-		{"", "second", "", 1, "second last!", `first +not run(?s:.*)make logs FROM=first`},
-		{"", "", "", 0, "first second last!", `first +ok.*\nsecond +ok.*\nlast +ok`},
+		{"", "second", "", 1, "second lasta! lastb", `first +not run(?s:.*)make logs FROM=first`},
+		{"", "", "", 0, "first second lasta! lastb", `first +ok.*\nsecond +ok.*\nlast-a +ok`},
 		{"stop", "", "", 130, "first second", `second +not run(?s:.*)make logs FROM=second`},
-		{"", "second", "", 0, "second last!", `first +ok.*\nsecond +ok.*\nlast +ok`},
-		{"fail", "", "", 1, "first second last!", `the cause(?s:.*)make logs CHECKS='second'`},
-		{"", "last", "", 1, "last!", `second +FAILED`},
+		{"", "second", "", 0, "second lasta! lastb", `first +ok.*\nsecond +ok.*\nlast-a +ok`},
+		{"fail", "", "", 1, "first second lasta! lastb", `the cause(?s:.*)make logs CHECKS='second'`},
+		{"", "last", "", 1, "lasta! lastb", `second +FAILED`},
 		{"", "", "first", 0, "first", `commit\nfirst +ok.*\n\n`},
-		{"missing", "", "", 0, "first second last!", `second +skipped(?s:.*)missing: second`},
-		{"", "secnod", "", 2, "", `"secnod" is not in list. Its targets are: first second last`},
-		{"", "", "first *", 2, "", `"\*" is not in list`},
+		{"", "", "last", 0, "lasta! lastb", `commit\nlast-a +ok.*\nlast-b +ok.*\n\n`},
+		{"", "", "last-b", 0, "lastb", `commit\nlast-b +ok.*\n\n`},
+		{"missing", "", "", 0, "first second lasta! lastb", `second +skipped(?s:.*)missing: second`},
+		{"", "secnod", "", 2, "", `"secnod" is not in the list.*: first second last-a last-b`},
+		{"", "", "first *", 2, "", `"\*" is not in the list`},
 		{"", "last", "first", 2, "", `not both`},
 	} {
 		os.WriteFile("ran", nil, 0o600)
