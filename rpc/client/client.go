@@ -198,8 +198,6 @@ func (c *Client) WithMaxAge(d time.Duration) *Client {
 // returns an [*UnavailableError]. The client is cheap, and shares the connections of c:
 //
 //	mayDelete := c.WithCurrent().Require("account.delete", identify)
-//
-// A node before 0.4.0 reads the origin for each such call.
 func (c *Client) WithCurrent() *Client {
 	bounded := *c
 	bounded.current = true
@@ -221,8 +219,6 @@ func (c *Client) WithAcceptStale(age time.Duration) *Client {
 // shares the connections and the copies of c:
 //
 //	answer, err := c.WithQuantity("3").Authorize(ctx, tenant, operation, user)
-//
-// A node that is too old for a quantity has no answer. The [Reason] is "old_node".
 func (c *Client) WithQuantity(quantity string) *Client {
 	multiplied := *c
 	multiplied.quantity = &quantity

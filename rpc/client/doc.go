@@ -24,6 +24,9 @@
 // An [*UnavailableError] is never a denial. It contains the time until a retry makes sense.
 // [Client.Require] and [Client.Allowed] fail closed. Package clienttest has a fake for tests.
 //
+// Nodes need release 0.8.0 or newer. An answer that lacks a field which this package needs is an
+// [*UnavailableError] with the [Reason] "old_node".
+//
 // A token goes only to the configured nodes and, with Route, to the addresses of their
 // members. It appears in no error. At such an address, the client takes answers only from the
 // process that the ring names.

@@ -208,7 +208,7 @@ func (f *failover[Req, Res]) sendNext(ctx context.Context, isHedge bool) {
 func (f *failover[Req, Res]) ask(ctx context.Context, place int, to *node,
 	isHedge bool) reply[Res] {
 	t := &trip{planned: true, once: isHedge, token: f.token, to: to}
-	res, err := send(t.in(ctx), f.method, f.req)
+	res, err := f.method(t.in(ctx), f.req)
 	return reply[Res]{place: place, res: res, err: err}
 }
 

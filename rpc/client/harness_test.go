@@ -44,7 +44,9 @@ func liveNode(name string) (*rpctest.Node, rpc.Config) {
 	for item, value := range documents {
 		n.Set("acme", item.Kind, item.Key, fresh(value))
 	}
-	return n, rpc.Config{Node: n, Readiness: n, Authenticate: auth.Anonymous, Name: name}
+	return n, rpc.Config{
+		Node: n, Readiness: n, Authenticate: auth.Anonymous, Name: name, ProcessID: name,
+	}
 }
 
 func liveHandler() http.Handler {
@@ -107,7 +109,7 @@ func inCluster(t *testing.T, size int, change func(*rpc.Config), test func(*clus
 func (c *cluster) setRing(names ...string) {
 	var members []shard.Peer
 	for _, name := range names {
-		members = append(members, shard.Peer{Name: name, URL: "http://" + name})
+		members = append(members, shard.Peer{Name: name, URL: "http://" + name, ProcessID: name})
 	}
 	view := ringView(members...)
 	for _, n := range c.nodes {

@@ -126,14 +126,14 @@ func TestRingAfterAProxyReloads(t *testing.T) {
 		node.SetView(view)
 		epoch.Store(view.Ring.Epoch())
 	}
-	setRing(shard.Peer{Name: "n0", URL: proxy.URL})
+	setRing(shard.Peer{Name: "n0", URL: proxy.URL, ProcessID: "n0"})
 	_, config = liveNode("n1")
 	joined := serve(t, rpc.NewHandler(config), false, true)
 
 	c := new(logBuffer).client(t,
 		client.Config{Nodes: []string{proxy.URL}, Route: true, Timeout: time.Minute})
 	readUntil(t, c, func(client.Entry) bool { return rings.Load() > 0 })
-	setRing(shard.Peer{Name: "n1", URL: joined.URL})
+	setRing(shard.Peer{Name: "n1", URL: joined.URL, ProcessID: "n1"})
 	readUntil(t, c, func(e client.Entry) bool { return e.Freshness.GetNode() == "n1" })
 }
 

@@ -268,26 +268,3 @@ func TestInvalidNodes(t *testing.T) {
 		}
 	}
 }
-
-// The nodes do not name their rules, like those that ignore a quantity.
-func TestQuantityNeedsNewerRules(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := newTestNodes(t)
-		defer n.Close()
-		ctx, many := t.Context(), n.WithQuantity("100")
-		if _, err := n.Authorize(ctx, "t", "op", "ann"); err != nil {
-			t.Errorf("without a quantity: %v", err)
-		}
-		if _, err := many.Permits(ctx, "t", "op", "ann"); err != nil {
-			t.Errorf("without credits: %v", err)
-		}
-		_, authorizeErr := many.Authorize(ctx, "t", "op", "ann")
-		_, checkErr := many.CheckCredits(ctx, "t", "op", "ann")
-		for _, err := range []error{authorizeErr, checkErr} {
-			_, isUnavailable := errors.AsType[*client.UnavailableError](err)
-			if !isUnavailable || client.Reason(err) != "old_node" {
-				t.Errorf("got %v", err)
-			}
-		}
-	})
-}

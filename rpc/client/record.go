@@ -173,7 +173,7 @@ func isLoggedByNode(err error) bool {
 	switch Reason(err) {
 	case "", reasonOldNode, reasonBusy, "no_keys":
 		return false
-	case reasonStale: // this process refuses for an older node, and adds no knowledge
+	case reasonStale: // this process refuses for a node of 0.8.0, and adds no knowledge
 		return detailOf[*tenantryv1.Knowledge](err) != nil
 	}
 	return !errors.Is(err, ErrUnauthenticated)

@@ -164,7 +164,7 @@ func weaknessOf(res any, err error) (_ retry.Outcome, isWeak bool) {
 	return retry.Outcome{Grade: retry.Stale}, slices.Contains(verdicts, true)
 }
 
-// failure describes an error. An older node does not tell what it knows.
+// failure describes an error. Without knowledge, its node may know of a change.
 func failure(reason string, k *tenantryv1.Knowledge) retry.Outcome {
 	isAboutData := !slices.Contains([]string{reasonBusy, "no_keys", "no_owner"}, reason)
 	if (k == nil && isAboutData) || k.GetOfChange() {
@@ -172,6 +172,19 @@ func failure(reason string, k *tenantryv1.Knowledge) retry.Outcome {
 	}
 	return retry.Outcome{Grade: retry.Failed}
 }
+
+// freshnessOf returns the freshness of a response or of the error not_found, or nil.
+func freshnessOf(res any, err error) *tenantryv1.Freshness {
+	if connect.CodeOf(err) == connect.CodeNotFound {
+		return detailOf[*tenantryv1.Freshness](err)
+	}
+	if m, ok := res.(interface{ GetFreshness() *tenantryv1.Freshness }); ok {
+		return m.GetFreshness()
+	}
+	return nil
+}
+
+func isStale(f *tenantryv1.Freshness) bool { return f.GetState() == tenantryv1.Freshness_STALE }
 
 // grade describes an answer. A node does not tell a library why an answer is PROVISIONAL.
 func grade(f *tenantryv1.Freshness) retry.Outcome {

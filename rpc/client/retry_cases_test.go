@@ -16,7 +16,6 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/client"
-	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
@@ -72,6 +71,10 @@ func describeCall(ctx context.Context, lib *client.Client, call string) string {
 	if isTolerant {
 		lib = lib.WithAcceptStale(time.Hour)
 	}
+	call, isCurrent := strings.CutPrefix(call, "current ")
+	if isCurrent {
+		lib = lib.WithCurrent()
+	}
 	var entry client.Entry
 	var err error
 	all := make([]client.Authorization, 1)
@@ -87,6 +90,8 @@ func describeCall(ctx context.Context, lib *client.Client, call string) string {
 	switch {
 	case errors.Is(err, client.ErrNotFound):
 		return "absent"
+	case isTooOld(err):
+		return "too old"
 	case isUnavailable(err):
 		return "unavailable"
 	case err != nil:
@@ -101,6 +106,12 @@ func describeCall(ctx context.Context, lib *client.Client, call string) string {
 	return strings.Join(words, " ")
 }
 
+// isTooOld reports whether an error says that a node is too old, and what to do.
+func isTooOld(err error) bool {
+	return isUnavailable(err) && client.Reason(err) == "old_node" &&
+		strings.Contains(err.Error(), "too old for this library; upgrade it to 0.8.0")
+}
+
 // replyScript sends its replies in turn, whichever node gets the request. It repeats the last.
 type replyScript struct {
 	tenantryv1connect.UnimplementedCacheServiceHandler
@@ -108,6 +119,7 @@ type replyScript struct {
 
 	replies  []string
 	requests int
+	rules    uint32 // of the last reply
 }
 
 // next returns the freshness and the other words of an answer, or an error.
@@ -116,6 +128,19 @@ func (s *replyScript) next() (*tenantryv1.Freshness, []string, error) {
 	words := strings.Fields(s.replies[0])
 	if len(s.replies) > 1 {
 		s.replies = s.replies[1:]
+	}
+	s.rules = 3
+	isCurrent := true
+	switch words[0] {
+	case "outdated":
+		s.rules = 2
+		words[0] = "fresh"
+	case "unversioned":
+		s.rules = 0
+		words[0] = "fresh"
+	case "noncurrent":
+		isCurrent = false
+		words[0] = "fresh"
 	}
 	e := &request.Error{Code: connectrpc.CodeUnavailable, Reason: "connect"}
 	switch words[0] {
@@ -129,7 +154,7 @@ func (s *replyScript) next() (*tenantryv1.Freshness, []string, error) {
 	case "old":
 	default:
 		state := tenantryv1.Freshness_State_value[strings.ToUpper(words[0])]
-		f := &tenantryv1.Freshness{State: tenantryv1.Freshness_State(state)}
+		f := &tenantryv1.Freshness{State: tenantryv1.Freshness_State(state), Current: isCurrent}
 		if words[1] != "absent" {
 			return f, words[1:], nil
 		}
@@ -148,14 +173,14 @@ func (s *replyScript) Authorize(context.Context,
 	*tenantryv1.AuthorizeRequest) (*tenantryv1.AuthorizeResponse, error) {
 	f, words, err := s.next()
 	return &tenantryv1.AuthorizeResponse{
-		Allowed: err == nil && words[0] == "yes", Freshness: f, Rules: decision.Rules,
+		Allowed: err == nil && words[0] == "yes", Freshness: f, Rules: s.rules,
 	}, err
 }
 
 func (s *replyScript) AuthorizeMany(context.Context,
 	*tenantryv1.AuthorizeManyRequest) (*tenantryv1.AuthorizeManyResponse, error) {
 	f, words, err := s.next()
-	res := &tenantryv1.AuthorizeManyResponse{Freshness: f, Rules: decision.Rules}
+	res := &tenantryv1.AuthorizeManyResponse{Freshness: f, Rules: s.rules}
 	for _, word := range words {
 		res.Results = append(res.Results, &tenantryv1.AuthorizeManyResult{Allowed: word == "yes"})
 	}

@@ -317,10 +317,10 @@ func TestSlowerWays(t *testing.T) {
 	}
 	buffer := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 	for line, prepare := range map[string]func(*cluster){
-		"the node has no sessions": withoutSessions(http.NotFound),
-		"HTTP/2":                   withoutSessions(buffer),
-		"cannot reach a member":    func(c *cluster) { c.hosts["n1"].Freeze(); c.hosts["n2"].Kill() },
-		"answers at the address":   func(c *cluster) { c.network.Serve("n1", liveHandler()) },
+		"status 404":             withoutSessions(http.NotFound),
+		"HTTP/2":                 withoutSessions(buffer),
+		"cannot reach a member":  func(c *cluster) { c.hosts["n1"].Freeze(); c.hosts["n2"].Kill() },
+		"answers at the address": func(c *cluster) { c.network.Serve("n1", liveHandler()) },
 	} {
 		inCluster(t, 3, nil, func(c *cluster) {
 			prepare(c)

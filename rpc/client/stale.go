@@ -18,7 +18,7 @@ func (c *Client) acceptedAge() *durationpb.Duration {
 	return durationpb.New(c.acceptStale)
 }
 
-// checkYes returns the error for a yes that a node should have refused, or nil. Nodes before 0.9.0
+// checkYes returns the error for a yes that a node should have refused, or nil. Nodes of 0.8.0
 // send each stale yes.
 func (c *Client) checkYes(f *tenantryv1.Freshness) error {
 	switch f.GetState() {

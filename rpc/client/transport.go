@@ -134,10 +134,7 @@ func (c *sessionConn) Do(req *http.Request) (*http.Response, error) {
 	}
 	_ = req.Body.Close() // or the next line waits for the end of the request
 	_ = res.Body.Close()
-	if problem := diagnose(res); res.Header.Get(adminHeader) != "" || isHTML(res) {
-		return nil, fmt.Errorf("the server %s", problem)
-	}
-	return nil, session.ErrNoSessions
+	return nil, fmt.Errorf("the server %s", cmp.Or(diagnose(res), unknownCall))
 }
 
 func (c *sessionConn) Close() error {

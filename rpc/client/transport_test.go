@@ -189,7 +189,7 @@ func TestServerWithoutHTTP2(t *testing.T) {
 // TestMembersOverTLS has a member whose certificate names the configured host, but not its address.
 // The test's dialer maps both names to its own servers.
 func TestMembersOverTLS(t *testing.T) {
-	view := ringView(shard.Peer{Name: "n1", URL: "https://pod:1"})
+	view := ringView(shard.Peer{Name: "n1", URL: "https://pod:1", ProcessID: "n1"})
 	servers := map[string]*httptest.Server{}
 	for address, name := range map[string]string{"example.com:443": "n0", "pod:1": "n1"} {
 		node, config := liveNode(name)

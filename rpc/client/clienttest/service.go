@@ -148,7 +148,7 @@ func (s service) AuthorizeMany(_ context.Context,
 	if problem := decision.OperationsProblem(req.GetOperations()); problem != "" {
 		return nil, failure(connect.CodeInvalidArgument, "invalid_argument", "operations: "+problem)
 	}
-	res := &tenantryv1.AuthorizeManyResponse{Freshness: s.freshness(req)}
+	res := &tenantryv1.AuthorizeManyResponse{Freshness: s.freshness(req), Rules: decision.Rules}
 	for _, operation := range req.GetOperations() {
 		q := decision.ForUser(req.GetTenant(), operation, req.GetUserId(), req.GetSkipCredits())
 		v, err := s.decide(req, q, req.GetQuantity())

@@ -91,9 +91,14 @@ func currentMutations() []mutation {
 			unitTest{"rpc", "TestCurrentAtAnOlderOwner"},
 		},
 		{
-			"current-older-node", "Libraries: an older node gets a maximum age of 0",
-			[]edit{always("rpc/client/current.go", "!ignoresCurrent(res, err)")},
-			unitTest{"rpc/client", "TestCurrentAtAnOlderNode"},
+			"current-ignored", "Libraries: an answer that is not current is an error",
+			[]edit{never("rpc/client/oldnode.go", "isAnswer && !f.GetCurrent()")},
+			unitTest{"rpc/client", "TestAnswerThatIsNotCurrent"},
+		},
+		{
+			"old-rules", "Libraries: a decision from rules that are too old is an error",
+			[]edit{never("rpc/client/oldnode.go", "v.GetRules() < oldestRules")},
+			unitTest{"rpc/client", "TestRetryCasesOfAllLibraries"},
 		},
 		{
 			"current-copy", "Libraries: no copy answers a current call",

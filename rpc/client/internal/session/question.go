@@ -7,11 +7,9 @@ import (
 	"github.com/tenantry/tenantry/rpc/client/internal/line"
 )
 
-// Takes reports whether the session can carry the questions of a tenant. Their other names must be
-// valid.
-func (s *Session) Takes(tenant string) bool {
-	return s.Lease().GetTakesQuestions() && new(Read).fits(tenant)
-}
+// FitsQuestion reports whether a session can carry the questions of a tenant. Their other names
+// must be valid.
+func FitsQuestion(tenant string) bool { return new(Read).fits(tenant) }
 
 // Ask lets the node decide the question of a read. It returns nil if ctx ends, or if the session
 // ends or stalls.
