@@ -3,6 +3,8 @@ package kinds
 import (
 	"bytes"
 	"slices"
+
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // A role or a plan whose value dropped the field except would permit too much. So each keeps it,
@@ -39,7 +41,7 @@ func (spec *kindSpec) addsExceptionsOfDocuments() bool {
 func withExceptions(value []byte, m *input, path ...string) []byte {
 	sent, _ := m.lookup(append(path, exceptMember))
 	var except bytes.Buffer
-	compact(&except, sent)
+	rawjson.Compact(&except, sent)
 	if isNothing(except.Bytes()) || value[0] != '{' {
 		return value
 	}

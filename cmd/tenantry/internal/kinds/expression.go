@@ -18,6 +18,7 @@ import (
 	"cel.dev/cel-go/interpreter"
 
 	"github.com/tenantry/tenantry/subscriber"
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 const (
@@ -215,7 +216,7 @@ func (e *expression) json(dst *bytes.Buffer, m *input) error {
 	if e.program == nil {
 		raw, err := e.member(m)
 		if err == nil {
-			compact(dst, raw)
+			rawjson.Compact(dst, raw)
 		}
 		return err
 	}
@@ -268,7 +269,7 @@ func (e *expression) text(m *input) (string, error) {
 // textOf returns the text of a JSON string, or the digits of a whole number.
 func textOf(raw []byte) (string, error) {
 	if len(raw) > 0 && raw[0] == '"' {
-		s, ok := unquote(raw)
+		s, ok := rawjson.Unquote(raw)
 		if !ok {
 			return "", errNotText
 		}
@@ -402,7 +403,8 @@ func newBody(raw []byte, about subject, page, count int) *input {
 func (m *input) hasTooManyValues() bool {
 	if m.values == unchecked {
 		m.values = small
-		if hasTooManyValues(m.raw, m.limits.values) || hasTooManyValues(m.data, m.limits.values) {
+		if rawjson.HasTooManyValues(m.raw, m.limits.values) ||
+			rawjson.HasTooManyValues(m.data, m.limits.values) {
 			m.values = tooLarge
 		}
 	}

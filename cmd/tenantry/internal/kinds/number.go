@@ -10,6 +10,8 @@ import (
 
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/common/types/ref"
+
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // number is a JSON number that is no int of CEL, such as 2.50 or 18446744073709551615. It keeps its
@@ -159,7 +161,7 @@ func wholeNumber(text string) (string, bool) {
 func numberText(raw []byte) (string, error) {
 	text := string(raw)
 	if strings.HasPrefix(text, `"`) {
-		text, _ = unquote(raw)
+		text, _ = rawjson.Unquote(raw)
 	}
 	return text, checkNumber(text)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // originSpec says how a kind is read over HTTP.
@@ -343,7 +344,7 @@ func countContents(value []byte) (n int) {
 	if value[0] != '{' {
 		return 1
 	}
-	for quoted, member := range members(value) {
+	for quoted, member := range rawjson.Members(value) {
 		switch plainName(quoted) {
 		case "success", "ok", "status", "code", "message", "object", "count", "timestamp", "requestid":
 		default:

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // paging finds the signs that a response has only a part of an item that decisions use. The rest
@@ -75,7 +76,7 @@ func errPart(sign string) error {
 // value whose elements a total counts. The reader has limited the depth.
 func (p *paging) find(value, page []byte) []byte {
 	if bytes.HasPrefix(value, []byte("[")) {
-		for element := range elements(value) {
+		for element := range rawjson.Elements(value) {
 			if found := p.find(element, element); found != nil {
 				return found
 			}
@@ -84,7 +85,7 @@ func (p *paging) find(value, page []byte) []byte {
 	if !bytes.HasPrefix(value, []byte("{")) {
 		return nil
 	}
-	for quoted, member := range members(value) {
+	for quoted, member := range rawjson.Members(value) {
 		name := plainName(quoted)
 		var found []byte
 		switch {
@@ -175,13 +176,13 @@ func longestList(value []byte) int {
 	switch {
 	case bytes.HasPrefix(value, []byte("[")):
 		length := 0
-		for element := range elements(value) {
+		for element := range rawjson.Elements(value) {
 			length++
 			longest = max(longest, longestList(element))
 		}
 		longest = max(longest, length)
 	case bytes.HasPrefix(value, []byte("{")):
-		for _, member := range members(value) {
+		for _, member := range rawjson.Members(value) {
 			longest = max(longest, longestList(member))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // Many services report an error with status 200, beside a result that is null, empty, or partly
@@ -100,7 +101,7 @@ func findMember(object []byte, test func(name string, value []byte) bool) []byte
 	if !bytes.HasPrefix(object, []byte("{")) {
 		return nil
 	}
-	for quoted, value := range members(object) {
+	for quoted, value := range rawjson.Members(object) {
 		if test(plainName(quoted), value) {
 			return quoted
 		}
@@ -186,7 +187,7 @@ func integer(value []byte) (int, bool) {
 func isBlank(value []byte) bool {
 	switch {
 	case bytes.HasPrefix(value, []byte("[")):
-		return space(value, 1) == len(value)-1
+		return rawjson.SkipSpace(value, 1) == len(value)-1
 	case bytes.HasPrefix(value, []byte("{")):
 		return findMember(value, func(_ string, member []byte) bool { return !isBlank(member) }) == nil
 	}

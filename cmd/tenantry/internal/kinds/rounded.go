@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/tenantry/tenantry/subscriber"
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // Lua and JavaScript hold each number in a double, so an event that passes through them loses the
@@ -147,11 +148,8 @@ func longScalars(texts ...[]byte) iter.Seq[[]byte] {
 		for _, text := range texts {
 			for i := 0; i < len(text); {
 				end := i + 1
-				switch c := text[i]; {
-				case c == '"':
-					end = skipString(text, i)
-				case c == '-', c >= '0' && c <= '9':
-					end = skipLiteral(text, i)
+				if c := text[i]; c == '"' || c == '-' || (c >= '0' && c <= '9') {
+					end = rawjson.Skip(text, i)
 				}
 				if mayBeLongID(text[i:end]) && !yield(text[i:end]) {
 					return

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tenantry/tenantry/subscriber"
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // This file reads events that a database's log of changed rows produces.
@@ -49,7 +50,7 @@ func (s *Set) removePrevious(e *subscriber.Event,
 		return changes, nil
 	}
 	if data[0] == '"' { // encoded twice
-		text, _ := unquote(data)
+		text, _ := rawjson.Unquote(data)
 		if data = bytes.TrimSpace([]byte(text)); !json.Valid(data) {
 			return changes, nil
 		}

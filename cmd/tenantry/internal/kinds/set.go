@@ -19,6 +19,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/subscriber"
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // Set is the kinds of a node, in the order of the file. It implements [subscriber.Kinds].
@@ -494,7 +495,7 @@ func (d *documentMapping) keyOf(m *input) (string, error) {
 func (d *documentMapping) valueOf(m *input) ([]byte, error) {
 	if d.value == nil {
 		var b bytes.Buffer
-		compact(&b, m.raw)
+		rawjson.Compact(&b, m.raw)
 		return b.Bytes(), nil
 	}
 	v, err := d.value.json(m)
@@ -525,7 +526,7 @@ func (d *documentMapping) versionText(m *input) string {
 	}
 	text := b.String()
 	if strings.HasPrefix(text, `"`) {
-		text, _ = unquote(b.Bytes())
+		text, _ = rawjson.Unquote(b.Bytes())
 	}
 	if strings.Trim(text, "0123456789") != "" && checkNumber(text) == nil { // such as 7.0
 		text, _ = wholeNumber(text)

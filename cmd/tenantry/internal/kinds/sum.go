@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // This file adds up the rows of one item. One role of a user, or one permission of a plan, is
@@ -45,7 +47,7 @@ func (k *Kind) sum(values []string) (sum []byte, ok bool) {
 		if !bytes.Equal(rest, common) {
 			return nil, false
 		}
-		all = slices.AppendSeq(all, elements(list))
+		all = slices.AppendSeq(all, rawjson.Elements(list))
 	}
 	slices.SortFunc(all, bytes.Compare)
 	return withList(common, k.summed(), slices.CompactFunc(all, bytes.Equal)), true
@@ -55,8 +57,8 @@ func (k *Kind) sum(values []string) (sum []byte, ok bool) {
 func withList(object []byte, name string, list [][]byte) []byte {
 	comma := []byte(",")
 	var all [][]byte
-	for quoted, value := range members(object) {
-		if nameEquals(quoted, name) {
+	for quoted, value := range rawjson.Members(object) {
+		if rawjson.NameEquals(quoted, name) {
 			value = fmt.Appendf(nil, "[%s]", bytes.Join(list, comma))
 		}
 		all = append(all, fmt.Appendf(nil, "%s:%s", quoted, value))

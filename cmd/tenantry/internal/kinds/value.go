@@ -11,6 +11,8 @@ import (
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/common/types/ref"
 	"cel.dev/cel-go/common/types/traits"
+
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // valueOf returns the CEL value of JSON text. It decodes objects level by level, as expressions
@@ -26,7 +28,7 @@ func valueOf(raw []byte) ref.Val {
 	case '[':
 		return listOf(raw)
 	case '"':
-		s, ok := unquote(raw)
+		s, ok := rawjson.Unquote(raw)
 		if !ok {
 			return types.NewErr("not a JSON string of Unicode text")
 		}
@@ -64,8 +66,8 @@ func (o *object) open() {
 	}
 	o.opened = true
 	missing := len(o.data) > 0
-	for name, raw := range members(o.raw) {
-		if o.data != nil && nameEquals(name, dataMember) {
+	for name, raw := range rawjson.Members(o.raw) {
+		if o.data != nil && rawjson.NameEquals(name, dataMember) {
 			if len(o.data) == 0 {
 				continue
 			}
@@ -81,7 +83,7 @@ func (o *object) open() {
 	}
 	o.index = make(map[string]int, len(o.members))
 	for i, m := range o.members {
-		if s, ok := unquote(m.name); ok {
+		if s, ok := rawjson.Unquote(m.name); ok {
 			o.index[s] = i
 		}
 	}
@@ -98,7 +100,7 @@ func (o *object) find(name string) *memberValue {
 		return &o.members[i]
 	}
 	for i := range slices.Backward(o.members) {
-		if nameEquals(o.members[i].name, name) {
+		if rawjson.NameEquals(o.members[i].name, name) {
 			return &o.members[i]
 		}
 	}
@@ -118,7 +120,7 @@ func (o *object) full() traits.Mapper {
 		o.open()
 		all := make(map[string]any, len(o.members))
 		for i := range o.members {
-			if name, ok := unquote(o.members[i].name); ok {
+			if name, ok := rawjson.Unquote(o.members[i].name); ok {
 				all[name] = o.members[i].value()
 			}
 		}
@@ -195,7 +197,7 @@ type array struct {
 
 func listOf(raw []byte) ref.Val {
 	var all []ref.Val
-	for element := range elements(raw) {
+	for element := range rawjson.Elements(raw) {
 		v := valueOf(element)
 		if types.IsError(v) {
 			return v
@@ -210,9 +212,9 @@ func listOf(raw []byte) ref.Val {
 func encodeValue(dst *bytes.Buffer, v ref.Val) error {
 	switch v := v.(type) {
 	case *object:
-		compact(dst, v.raw)
+		rawjson.Compact(dst, v.raw)
 	case array:
-		compact(dst, v.raw)
+		rawjson.Compact(dst, v.raw)
 	case number:
 		dst.WriteString(v.text)
 	case types.Null:

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
 // Mistake is a way in which a permission or an exception does not mean what it seems to.
@@ -182,9 +184,9 @@ func textsOf(value []byte, member string) []string {
 		return nil
 	}
 	all := make([]string, 0, bytes.Count(array, []byte(`"`))/2)
-	for raw := range elements(array) {
+	for raw := range rawjson.Elements(array) {
 		if raw[0] == '"' {
-			text, _ := unquote(raw)
+			text, _ := rawjson.Unquote(raw)
 			all = append(all, text)
 		}
 	}
