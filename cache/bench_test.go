@@ -15,7 +15,7 @@ func newBenchmarkTenant(b *testing.B, keys int) (*Cache, *Tenant, *Kind) {
 		TTL: time.Hour, NegativeTTL: time.Minute, MaxStale: time.Minute,
 	}
 	c := New(Config{
-		Kinds: []*Kind{k}, Origin: newFakeOrigin(), ProofTTL: time.Hour, NodeBytes: 8 << 30,
+		Kinds: []*Kind{k}, Origin: guard(newFakeOrigin()), ProofTTL: time.Hour, NodeBytes: 8 << 30,
 		MaxLag: testMaxLag,
 	})
 	bus := c.NewBusState()

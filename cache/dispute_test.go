@@ -108,7 +108,7 @@ func TestReplayedEventIsADispute(t *testing.T) {
 		f.tenant.Doubt()
 		f.wantSides(f.cost, "replayed stale event / old")
 		f.wantWith(f.cost, "k", deciding, "*cache.UnavailableError")
-		f.origin.fail(nil)
+		f.repair()
 		f.wantSides(f.cost, "old fresh origin")
 	})
 }

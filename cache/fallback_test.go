@@ -57,7 +57,7 @@ func TestDecisionWaitsForOneTimeoutOnly(t *testing.T) {
 		start := time.Now()
 		f.wantWith(f.cost, "status", deciding, "1 stale origin")
 		f.wantWith(f.cost, "role", deciding, "1 stale origin")
-		if took := time.Since(start); took != defaultOriginTimeout+patience {
+		if took := time.Since(start); took != requestTimeout+patience {
 			f.Errorf("took %v", took)
 		}
 	})

@@ -54,7 +54,8 @@ func newFixture(t *testing.T, configure func(*Config)) *fixture {
 		},
 	}
 	cfg := Config{
-		Kinds: []*Kind{f.cost, f.user}, Origin: f.origin,
+		Kinds: []*Kind{f.cost, f.user}, Origin: guard(f.origin), OriginTimeout: requestTimeout * 5 / 4,
+
 		MaxLag: testMaxLag, DecisionTimeout: 2 * time.Second, SoftTimeout: 200 * time.Millisecond,
 	}
 	if configure != nil {
@@ -158,6 +159,25 @@ func (f *fixture) load() {
 	}
 }
 
+// repair ends the failures of the origin, and waits until the breakers admit a read again.
+func (f *fixture) repair() {
+	f.origin.fail(nil)
+	time.Sleep(time.Second)
+}
+
+// seeLongerPage shows the reader a page of costs that is longer than the tenant's list. So that
+// list is not a full page, and its ETag also covers new items.
+func (f *fixture) seeLongerPage() {
+	f.Helper()
+	f.origin.put("cost", "extra", doc("1", 0))
+	ignore := func([]Document, time.Duration) error { return nil }
+	if _, err := f.cache.origin.List(f.Context(), "larger", f.cost, "", ignore); err != nil {
+		f.Fatal(err)
+	}
+	f.origin.delete("cost", "extra")
+	f.origin.reads = nil
+}
+
 // set applies an event with a new cost. Version 0 means unversioned.
 func (f *fixture) set(key, value string, version uint64) Outcome {
 	return f.tenant.Apply(Change{
@@ -233,7 +253,39 @@ func (t *Tenant) recount() int64 {
 	return n
 }
 
-// fakeOrigin is an origin with the items of one tenant. It can be slow or fail.
+// FakeService is origintest.Source, which this package cannot import.
+type FakeService interface {
+	Item(ctx context.Context, tenant string, k *Kind, key, etag string) (Document, error)
+	Items(ctx context.Context, tenant string, k *Kind,
+		after, etag string) ([]Document, ListResult, error)
+}
+
+// NewReader returns the real reader of a service. TestMain sets it.
+var NewReader func(s FakeService, timeout time.Duration) Origin
+
+// requestTimeout is the default of origin.timeout.
+const requestTimeout = 2 * time.Second
+
+// guarded is the real reader, and the service behind it.
+type guarded struct {
+	Origin
+	service FakeService
+}
+
+func guard(s FakeService) guarded { return guarded{NewReader(s, requestTimeout), s} }
+
+func serviceOf(c *Config) FakeService { return c.Origin.(guarded).service }
+
+// withTimeout sets origin.timeout.
+func withTimeout(d time.Duration) func(*Config) {
+	return func(c *Config) {
+		s := serviceOf(c)
+		c.Origin = guarded{NewReader(s, d), s}
+		c.OriginTimeout = d * 5 / 4
+	}
+}
+
+// fakeOrigin is a service with the items of one tenant. It can be slow or fail.
 type fakeOrigin struct {
 	mu          sync.Mutex
 	items       map[itemName]Document
@@ -322,11 +374,11 @@ func (o *fakeOrigin) wait(ctx context.Context) error {
 	case <-time.After(latency):
 		return nil
 	case <-ctx.Done():
-		return &FaultError{Reason: "timeout", Err: ctx.Err()}
+		return ctx.Err()
 	}
 }
 
-func (o *fakeOrigin) Get(ctx context.Context, _ string, k *Kind,
+func (o *fakeOrigin) Item(ctx context.Context, _ string, k *Kind,
 	key, etag string) (Document, error) {
 	d, ok, fault := o.begin(k.Name, key, etag)
 	if err := o.wait(ctx); err != nil {
@@ -343,34 +395,24 @@ func (o *fakeOrigin) Get(ctx context.Context, _ string, k *Kind,
 	return d, nil
 }
 
-func (o *fakeOrigin) List(ctx context.Context, _ string, k *Kind, etag string,
-	page func([]Document) error) (string, error) {
-	_, _, fault := o.begin(k.Name, "", etag)
-	if fault = cmp.Or(fault, o.listFault); fault != nil {
-		return "", fault
-	}
-	docs := o.list(k.Name)
-	newETag := listETag(docs)
-	switch {
-	case o.pageSize > 0:
-		newETag = ""
-	case etag == newETag && !o.ignoreETags:
-		return "", cmp.Or(o.wait(ctx), ErrNotModified)
-	}
-	for first := true; first || len(docs) > 0; first = false {
-		n := len(docs)
-		if o.pageSize > 0 {
-			n = min(n, o.pageSize)
+func (o *fakeOrigin) Items(ctx context.Context, _ string, k *Kind,
+	after, etag string) ([]Document, ListResult, error) {
+	if after == "" {
+		_, _, fault := o.begin(k.Name, "", etag)
+		if fault = cmp.Or(fault, o.listFault); fault != nil {
+			return nil, ListResult{}, fault
 		}
-		if err := o.wait(ctx); err != nil {
-			return "", err
-		}
-		if err := page(docs[:n]); err != nil {
-			return "", err
-		}
-		docs = docs[n:]
 	}
-	return newETag, nil
+	docs := slices.DeleteFunc(o.list(k.Name), func(d Document) bool { return d.Key <= after })
+	list := ListResult{PageSize: o.pageSize}
+	if o.pageSize == 0 {
+		list.ETag = listETag(docs)
+	}
+	err := o.wait(ctx)
+	if err == nil && etag != "" && etag == list.ETag && !o.ignoreETags {
+		err = ErrNotModified
+	}
+	return docs, list, err
 }
 
 func (o *fakeOrigin) list(kind string) (docs []Document) {

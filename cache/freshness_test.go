@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-var errDown = &FaultError{Reason: "connect", Err: errors.New("refused")}
+var errDown = errors.New("refused")
 
 func TestFreshByProofOrBound(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
@@ -132,7 +132,7 @@ func TestOriginDown(t *testing.T) {
 		f.want(f.cost, "a", "*cache.UnavailableError") // beyond max_stale
 		f.wantWith(f.user, "u", ReadOptions{HasMaxAge: true, MaxAge: time.Minute},
 			"*cache.UnavailableError")
-		f.origin.fail(nil)
+		f.repair()
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.subscribe()
 		f.invalidate(f.cost, "a", 0)
@@ -167,7 +167,7 @@ func TestMaxStaleCountsFromTheTTL(t *testing.T) {
 		f.origin.fail(errDown)
 		f.prove(107 * time.Second)
 		f.want(f.user, "u", "1 stale origin")
-		f.want(f.cost, "missing", "absent stale origin")
+		f.want(f.cost, "missing", "absent stale memory") // the breaker is open by now
 		f.prove(20 * time.Second)
 		f.want(f.user, "u", "*cache.UnavailableError")
 		f.want(f.cost, "missing", "*cache.UnavailableError")

@@ -191,7 +191,7 @@ func TestGraceWaitsForOneTimeoutOnly(t *testing.T) {
 	withGrace(t, func(f *fixture) {
 		f.withoutSchedule()
 		f.origin.delay(time.Hour)
-		f.wantTaking(defaultOriginTimeout, graced)
+		f.wantTaking(requestTimeout, graced)
 		time.Sleep(5 * time.Second)
 		f.wantTaking(gracePatience, graced)
 		f.wantTaking(0, graced)
@@ -206,7 +206,7 @@ func TestGraceWaitsForOneTimeoutOnly(t *testing.T) {
 }
 
 func TestGraceLearnsFromOtherTenants(t *testing.T) {
-	for others, took := range map[int]time.Duration{2: defaultOriginTimeout, 3: gracePatience} {
+	for others, took := range map[int]time.Duration{2: requestTimeout, 3: gracePatience} {
 		withGrace(t, func(f *fixture) {
 			f.withoutSchedule()
 			f.origin.delay(time.Hour)
@@ -275,7 +275,7 @@ func followGrace(f *fixture, random *rand.Rand) {
 	for step := range 30 {
 		switch action := random.IntN(8); {
 		case step == 0, action == 0:
-			f.origin.fail(nil)
+			f.repair()
 			f.want(f.cost, "0", "1 fresh origin")
 			f.origin.fail(errOutage)
 			rightAt = time.Now()

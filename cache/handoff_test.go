@@ -192,6 +192,7 @@ func TestInterruptedImportIsNotTrusted(t *testing.T) {
 			inPairBubble(t, nil, func(from, to *fixture) {
 				from.origin.put("cost", "a", doc("2", 2))
 				from.origin.put("cost", "b", doc("7", 7))
+				from.seeLongerPage()
 				from.load()
 				from.prove(5 * time.Second)
 				to.prove(0)

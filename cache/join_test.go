@@ -29,6 +29,7 @@ func (f *fixture) wantRequests(want int) {
 func TestMissesJoinOneList(t *testing.T) {
 	withCosts(t, 10, nil, func(f *fixture) {
 		f.withoutLag()
+		f.seeLongerPage()
 		f.origin.delay(100 * time.Millisecond)
 		readAll := func() {
 			for i := range 11 {

@@ -342,6 +342,7 @@ func TestUnchangedListVerifiesItsEntries(t *testing.T) {
 			inBubble(t, nil, func(f *fixture) {
 				f.withoutLag()
 				f.origin.put("cost", "a", doc("1", 1))
+				f.seeLongerPage()
 				f.load()
 				test.edit(f)
 				f.prove(time.Second)

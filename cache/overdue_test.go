@@ -35,7 +35,7 @@ func (o *queueingOrigin) Get(ctx context.Context, tenant string, k *Kind,
 }
 
 func (o *queueingOrigin) List(ctx context.Context, tenant string, k *Kind, etag string,
-	page func([]Document) error) (string, error) {
+	page func([]Document, time.Duration) error) (ListResult, error) {
 	o.note(ctx)
 	return o.Origin.List(ctx, tenant, k, etag, page)
 }
@@ -78,7 +78,7 @@ func TestMissSparesACongestedOriginItsItem(t *testing.T) {
 
 // The origin was restored, and an old event arrives again. Its check finds a lower version.
 func TestLowerResultExtendsNoUnconfirmedValue(t *testing.T) {
-	inBubble(t, nil, func(f *fixture) {
+	inBubble(t, withTimeout(3*time.Second), func(f *fixture) {
 		f.withoutLag()
 		f.withoutSchedule()
 		f.origin.put("cost", "k", doc("old", 9))

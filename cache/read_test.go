@@ -158,8 +158,8 @@ func TestHangingOriginReadTimesOut(t *testing.T) {
 		f.withoutSchedule()
 		f.origin.delay(time.Hour)
 		took := f.duration(func() { f.want(f.cost, "a", "*cache.UnavailableError") })
-		if took != defaultOriginTimeout {
-			f.Errorf("the read took %v, want %v", took, defaultOriginTimeout)
+		if took != requestTimeout {
+			f.Errorf("the read took %v, want %v", took, requestTimeout)
 		}
 	})
 }
@@ -462,20 +462,23 @@ type traceKey struct{}
 
 // tracingOrigin records the trace in the context of each read.
 type tracingOrigin struct {
-	*fakeOrigin
+	FakeService
 	traces []any
 }
 
-func (o *tracingOrigin) Get(ctx context.Context, tenant string, k *Kind,
+func (o *tracingOrigin) Item(ctx context.Context, tenant string, k *Kind,
 	key, etag string) (Document, error) {
 	o.traces = append(o.traces, ctx.Value(traceKey{}))
-	return o.fakeOrigin.Get(ctx, tenant, k, key, etag)
+	return o.FakeService.Item(ctx, tenant, k, key, etag)
 }
 
 // An origin read gets the values of the context of the read that started it, but not its deadline.
 func TestOriginReadKeepsTheTrace(t *testing.T) {
 	origin := &tracingOrigin{}
-	configure := func(c *Config) { origin.fakeOrigin, c.Origin = c.Origin.(*fakeOrigin), origin }
+	configure := func(c *Config) {
+		origin.FakeService = serviceOf(c)
+		c.Origin = guard(origin)
+	}
 	inBubble(t, configure, func(f *fixture) {
 		f.origin.put("user", "u", doc("{}", 0))
 		f.origin.delay(100 * time.Millisecond)

@@ -109,12 +109,13 @@ func TestReferenceEntriesAreNotRefreshed(t *testing.T) {
 	})
 }
 
-// An origin without a guard gets few background reads at once, and each of them once.
+// The origin gets few background reads at once, and each of them once.
 func TestConcurrentRefreshesAreLimited(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
 		f.cost.Listed = false
-		const n = 3 * maxPlainReads
+		const share = 8 // of a tenant at the guard
+		const n = 3 * share
 		for i := range n {
 			f.origin.put("cost", fmt.Sprint(i), doc("1", 1))
 			f.want(f.cost, fmt.Sprint(i), "1 fresh origin")
@@ -126,7 +127,7 @@ func TestConcurrentRefreshesAreLimited(t *testing.T) {
 				f.want(f.cost, fmt.Sprint(i), "1 fresh memory")
 			}
 			f.prove(500 * time.Millisecond)
-			f.wantRequests(n + min(n, (second+1)*maxPlainReads))
+			f.wantRequests(n + min(n, (second+1)*share))
 			f.prove(500 * time.Millisecond)
 		}
 	})

@@ -11,11 +11,16 @@ import (
 )
 
 // withJam is withOld for a kind that grants access. The test can hold up the background reads.
-func withJam(t *testing.T, test func(f *fixture, o *simOrigin)) {
-	o := new(simOrigin)
+func withJam(t *testing.T, test func(f *fixture, o *jammer), configure ...func(*Config)) {
+	o := new(jammer)
 	withOld(t, func(c *Config) {
 		checkingEvents(c)
-		o.fakeOrigin, c.Origin, c.MaxOutage = c.Origin.(*fakeOrigin), o, time.Hour
+		c.MaxOutage = time.Hour
+		c.Origin = guard(&simOrigin{fakeOrigin: serviceOf(c).(*fakeOrigin)})
+		for _, change := range configure {
+			change(c)
+		}
+		o.wrap(c)
 	}, func(f *fixture) {
 		f.load()
 		test(f, o)
@@ -36,7 +41,7 @@ const inDispute = "granted provisional event / old"
 
 func TestOverdueCheckEndsTheTrust(t *testing.T) {
 	for _, e := range wrongEvents {
-		withJam(t, func(f *fixture, o *simOrigin) {
+		withJam(t, func(f *fixture, o *jammer) {
 			o.jam(time.Minute)
 			f.set("k", "granted", e.version)
 			if a, _ := f.tenant.Peek(f.cost, "k"); a.TTL != e.due+promisedBound {
@@ -54,7 +59,7 @@ func TestOverdueCheckEndsTheTrust(t *testing.T) {
 
 func TestImportPutsOffNoCheck(t *testing.T) {
 	for _, e := range wrongEvents {
-		withJam(t, func(f *fixture, o *simOrigin) {
+		withJam(t, func(f *fixture, o *jammer) {
 			o.jam(time.Minute)
 			f.set("k", "granted", e.version)
 			f.pass(e.due)
@@ -77,13 +82,18 @@ func TestOnlyAFailingOriginExcusesACheck(t *testing.T) {
 			{Reason: reasonMalformed, Err: errDown}:                          "*cache.UnavailableError",
 			{Reason: "throttled", Err: errDown, Outage: true, NotSent: true}: "*cache.UnavailableError",
 		} {
-			withJam(t, func(f *fixture, _ *simOrigin) {
-				f.origin.fail(fault)
+			withJam(t, func(f *fixture, o *jammer) {
+				if fault.NotSent {
+					o.refuse(fault)
+				} else {
+					f.origin.fail(fault)
+				}
 				f.set("k", "granted", e.version)
 				for range 10 {
 					f.pass(7 * time.Second)
 					f.wantSides(f.cost, want)
 				}
+				o.refuse(nil)
 				f.origin.fail(nil)
 				f.pass(late.MaxRetry)
 				if got := f.peek(f.cost, "k"); got == e.answer || got == "nothing" {
@@ -96,7 +106,7 @@ func TestOnlyAFailingOriginExcusesACheck(t *testing.T) {
 
 func TestOneFailureBringsNoTrustBack(t *testing.T) {
 	for _, e := range wrongEvents {
-		withJam(t, func(f *fixture, o *simOrigin) {
+		withJam(t, func(f *fixture, o *jammer) {
 			o.jam(time.Minute)
 			f.set("k", "granted", e.version)
 			f.pass(8 * time.Second)
@@ -110,7 +120,7 @@ func TestOneFailureBringsNoTrustBack(t *testing.T) {
 
 func TestEventDuringALongListGetsItsOwnRead(t *testing.T) {
 	for _, e := range wrongEvents {
-		withJam(t, func(f *fixture, _ *simOrigin) {
+		withJam(t, func(f *fixture, _ *jammer) {
 			f.origin.delay(8 * time.Second)
 			f.setMany(100)
 			f.pass(time.Second)
@@ -119,7 +129,7 @@ func TestEventDuringALongListGetsItsOwnRead(t *testing.T) {
 			f.pass(e.due)
 			f.wantRequests(3)
 			f.wantSides(f.cost, inDispute)
-		})
+		}, withTimeout(10*time.Second))
 	}
 }
 
@@ -131,7 +141,7 @@ func (l distantLeader) Peek(context.Context, string, *Kind, string) (Answer, boo
 }
 
 func TestLeaderChecksABulkChange(t *testing.T) {
-	withJam(t, func(f *fixture, _ *simOrigin) {
+	withJam(t, func(f *fixture, _ *jammer) {
 		answer := Answer{Value: []byte("new"), Version: 6, Versioned: true, Source: SourcePeer}
 		f.cache.Follow(distantLeader{fixedLeader{answer: answer}})
 		for i := range 1000 {
@@ -148,7 +158,7 @@ func TestLeaderChecksABulkChange(t *testing.T) {
 }
 
 func TestRevokedCheckBringsNoTrustBack(t *testing.T) {
-	withJam(t, func(f *fixture, o *simOrigin) {
+	withJam(t, func(f *fixture, o *jammer) {
 		o.jam(8 * time.Second)
 		f.origin.delay(time.Second)
 		f.set("k", "granted", 0)
@@ -161,7 +171,7 @@ func TestRevokedCheckBringsNoTrustBack(t *testing.T) {
 }
 
 func TestItemThatChangesAllTheTimeStaysInMemory(t *testing.T) {
-	withJam(t, func(f *fixture, _ *simOrigin) {
+	withJam(t, func(f *fixture, _ *jammer) {
 		f.origin.delay(150 * time.Millisecond)
 		for i := range 1000 {
 			value := fmt.Sprint(i)
@@ -178,7 +188,7 @@ func TestItemThatChangesAllTheTimeStaysInMemory(t *testing.T) {
 
 func TestTenantsTakeTurns(t *testing.T) {
 	for _, e := range wrongEvents {
-		withJam(t, func(f *fixture, _ *simOrigin) {
+		withJam(t, func(f *fixture, _ *jammer) {
 			big := f.cache.NewTenant(neighborName, f.bus)
 			big.BeginGeneration()
 			for i := range 4000 {
@@ -213,8 +223,7 @@ func TestBusyTenantGetsItsSecondReadInTime(t *testing.T) {
 }
 
 func TestBulkChangeCostsFewLists(t *testing.T) {
-	guarded := func(c *Config) { c.Origin = &simOrigin{fakeOrigin: c.Origin.(*fakeOrigin)} }
-	withCosts(t, 4000, guarded, func(f *fixture) {
+	withCosts(t, 4000, withTimeout(3*time.Second), func(f *fixture) {
 		f.pass(time.Minute)
 		f.load()
 		f.origin.delay(2500 * time.Millisecond)
@@ -232,7 +241,7 @@ func TestBulkChangeCostsFewLists(t *testing.T) {
 }
 
 func TestEventsInReverseOrderLookLikeALateOrigin(t *testing.T) {
-	withJam(t, func(f *fixture, _ *simOrigin) {
+	withJam(t, func(f *fixture, _ *jammer) {
 		f.origin.put("cost", "k", doc("second", 7))
 		f.set("k", "second", 0)
 		f.set("k", "first", 0)
@@ -249,18 +258,20 @@ func TestRunWaitsForReadsThatHaveJustBegun(t *testing.T) {
 		f.origin.delay(time.Second)
 		ended, cancel := context.WithCancel(t.Context())
 		cancel()
-		for i := range 100 {
-			f.tenant.Read(ended, f.user, fmt.Sprint(i), ReadOptions{})
+		const slots = 64 // further reads would wait at the guard, and Run cancels those
+		for i := range slots {
+			tenant := f.cache.NewTenant(fmt.Sprint("t", i), f.bus)
+			tenant.Read(ended, f.user, "u", ReadOptions{})
 		}
 		f.cache.Run(ended)
-		if n := f.cache.Entries(Reference); n != 100 {
-			t.Errorf("%d of 100 reads have ended", n)
+		if n := f.cache.Entries(Reference); n != slots {
+			t.Errorf("%d of %d reads have ended", n, slots)
 		}
 	})
 }
 
 func TestClosedTenantLeavesTheQueue(t *testing.T) {
-	withJam(t, func(f *fixture, _ *simOrigin) {
+	withJam(t, func(f *fixture, _ *jammer) {
 		f.want(f.user, "k", "old fresh origin")
 		f.set("k", "granted", 6)
 		f.tenant.Doubt()

@@ -62,13 +62,13 @@ func (l simLeader) Peek(_ context.Context, _ string, k *Kind, key string) (Answe
 
 // flood gives the neighbor more events than the origin can confirm within the bound.
 func (n *simNode) flood() {
-	for i := range 8 * maxPlainReads {
+	for i := range 128 {
 		n.neighbor.Apply(Change{Kind: n.inUse(n.cost), Key: fmt.Sprint(i), Value: []byte("1")})
 	}
 }
 
 // jam holds up all reads in the background.
-func (n *simNode) jam() { n.distant.jam(25 * time.Second) }
+func (n *simNode) jam() { n.jammer.jam(25 * time.Second) }
 
 // checkDecision checks a PROVISIONAL answer to a decision. A yes needs all of its sides, so one of
 // them must keep the promise. The only excuse is a late event or a dispute whose check is not

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"math"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -18,10 +17,9 @@ type simOrigin struct {
 	*fakeOrigin
 	isCached bool
 
-	mu          sync.Mutex
-	rnd         *rand.Rand
-	jammedUntil time.Time
-	failedAt    time.Time
+	mu       sync.Mutex
+	rnd      *rand.Rand
+	failedAt time.Time
 }
 
 var latencies = []time.Duration{
@@ -29,25 +27,96 @@ var latencies = []time.Duration{
 	2 * time.Second,
 }
 
-func (o *simOrigin) sleep() {
+func (o *simOrigin) sleep(ctx context.Context) {
 	if o.rnd == nil {
 		return
 	}
 	o.mu.Lock()
 	d := latencies[o.rnd.IntN(len(latencies))]
 	o.mu.Unlock()
-	time.Sleep(d)
+	pause(ctx, d)
 }
 
-// admit lets a background read wait during a jam, as a guard with a long queue does.
-func (o *simOrigin) admit(ctx context.Context) error {
-	o.mu.Lock()
-	left := time.Until(o.jammedUntil)
-	o.mu.Unlock()
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+func (o *simOrigin) Item(ctx context.Context, tenant string, k *Kind,
+	key, etag string) (Document, error) {
+	if tenant == neighborName {
+		pause(ctx, time.Second)
+		return doc("1", 0), nil
+	}
+	o.sleep(ctx)
+	d, err := o.fakeOrigin.Item(ctx, tenant, k, key, etag)
+	o.sleep(ctx)
+	if isOutage(err) || ctx.Err() != nil {
+		o.mu.Lock()
+		o.failedAt = time.Now()
+		o.mu.Unlock()
+	}
+	d.Value = valueFor(k, d.Value)
+	return d, err
+}
+
+func (o *simOrigin) Items(ctx context.Context, tenant string, k *Kind,
+	after, etag string) ([]Document, ListResult, error) {
+	if tenant == neighborName {
+		pause(ctx, 3*time.Second)
+		return nil, ListResult{}, errOutage
+	}
+	o.sleep(ctx)
+	docs, list, err := o.fakeOrigin.Items(ctx, tenant, k, after, etag)
+	o.sleep(ctx)
+	for i := range docs {
+		docs[i].Value = valueFor(k, docs[i].Value)
+	}
+	return docs, list, err
+}
+
+// jammer holds up the reads in the background before they reach the guard, for as long as a test
+// wants. A real queue would get that long only with thousands of other reads.
+type jammer struct {
+	Origin
+
+	mu      sync.Mutex
+	until   time.Time
+	refusal error
+}
+
+func (j *jammer) wrap(c *Config) {
+	j.Origin = c.Origin
+	c.Origin = j
+}
+
+func (j *jammer) jam(d time.Duration) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.until = time.Now().Add(d)
+}
+
+// refuse fails all reads at once, as a full queue does. Nil ends that.
+func (j *jammer) refuse(fault error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.refusal = fault
+}
+
+// wait returns at the end of the jam, or when a caller joins the read.
+func (j *jammer) wait(ctx context.Context) error {
+	j.mu.Lock()
+	left := time.Until(j.until)
+	refusal := j.refusal
+	j.mu.Unlock()
+	if refusal != nil {
+		return refusal
+	}
 	d := demand.From(ctx)
 	p, raised := d.Priority()
 	if left <= 0 || p >= demand.Item {
-		d.Sent()
 		return nil
 	}
 	d.Queued()
@@ -57,54 +126,23 @@ func (o *simOrigin) admit(ctx context.Context) error {
 	case <-ctx.Done():
 		return &FaultError{Reason: "canceled", Err: ctx.Err(), NotSent: true}
 	}
-	d.Sent()
 	return nil
 }
 
-func (o *simOrigin) jam(d time.Duration) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.jammedUntil = time.Now().Add(d)
-}
-
-func (o *simOrigin) Get(ctx context.Context, tenant string, k *Kind,
+func (j *jammer) Get(ctx context.Context, tenant string, k *Kind,
 	key, etag string) (Document, error) {
-	if err := o.admit(ctx); err != nil {
+	if err := j.wait(ctx); err != nil {
 		return Document{}, err
 	}
-	if tenant == neighborName {
-		time.Sleep(time.Second)
-		return doc("1", 0), nil
-	}
-	o.sleep()
-	defer o.sleep()
-	d, err := o.fakeOrigin.Get(ctx, tenant, k, key, etag)
-	if isOutage(err) {
-		o.mu.Lock()
-		o.failedAt = time.Now()
-		o.mu.Unlock()
-	}
-	d.Value = valueFor(k, d.Value)
-	return d, err
+	return j.Origin.Get(ctx, tenant, k, key, etag)
 }
 
-func (o *simOrigin) List(ctx context.Context, tenant string, k *Kind, etag string,
-	page func([]Document) error) (string, error) {
-	if err := o.admit(ctx); err != nil {
-		return "", err
+func (j *jammer) List(ctx context.Context, tenant string, k *Kind, etag string,
+	page func([]Document, time.Duration) error) (ListResult, error) {
+	if err := j.wait(ctx); err != nil {
+		return ListResult{}, err
 	}
-	if tenant == neighborName {
-		time.Sleep(3 * time.Second)
-		return "", errOutage
-	}
-	o.sleep()
-	return o.fakeOrigin.List(ctx, tenant, k, etag, func(docs []Document) error {
-		o.sleep()
-		for i := range docs {
-			docs[i].Value = valueFor(k, docs[i].Value)
-		}
-		return page(docs)
-	})
+	return j.Origin.List(ctx, tenant, k, etag, page)
 }
 
 // valueFor returns a value as a kind defines it: with an apostrophe for each change of the kind.
@@ -130,7 +168,7 @@ func (n *simNode) replicate(h *item, c *commit) {
 
 // cachedOrigin is an HTTP cache that ignores the wishes of requests, as Varnish does.
 type cachedOrigin struct {
-	Origin
+	FakeService
 	ttl time.Duration
 
 	mu        sync.Mutex
@@ -147,11 +185,13 @@ type cachedResponse struct {
 func behindCache(ttl time.Duration) func(*Config) {
 	return func(c *Config) {
 		c.MaxLag = testMaxLag
-		c.Origin = &cachedOrigin{Origin: c.Origin, ttl: ttl, responses: map[itemName]cachedResponse{}}
+		c.Origin = guard(&cachedOrigin{
+			FakeService: serviceOf(c), ttl: ttl, responses: map[itemName]cachedResponse{},
+		})
 	}
 }
 
-// respond returns a response and its age, rounded as the reader of the origin does.
+// respond returns a response and its age.
 func (o *cachedOrigin) respond(name itemName, etag string,
 	fetch func(*cachedResponse)) (r cachedResponse, age time.Duration) {
 	o.mu.Lock()
@@ -165,19 +205,16 @@ func (o *cachedOrigin) respond(name itemName, etag string,
 			o.mu.Unlock()
 		}
 	}
-	if age = age.Truncate(time.Second); age > 0 {
-		age += time.Second
-	}
 	if etag != "" && etag == r.etag {
 		r.err = ErrNotModified
 	}
 	return r, age
 }
 
-func (o *cachedOrigin) Get(ctx context.Context, tenant string, k *Kind,
+func (o *cachedOrigin) Item(ctx context.Context, tenant string, k *Kind,
 	key, etag string) (Document, error) {
 	r, age := o.respond(itemName{tenant + k.Name, key}, etag, func(r *cachedResponse) {
-		d, err := o.Origin.Get(ctx, tenant, k, key, "")
+		d, err := o.FakeService.Item(ctx, tenant, k, key, "")
 		r.docs, r.etag, r.err = []Document{d}, d.ETag, err
 	})
 	d := r.docs[0]
@@ -185,16 +222,11 @@ func (o *cachedOrigin) Get(ctx context.Context, tenant string, k *Kind,
 	return d, r.err
 }
 
-func (o *cachedOrigin) ListPages(ctx context.Context, tenant string, k *Kind, etag string,
-	page func([]Document, time.Duration) error) (ListResult, error) {
+func (o *cachedOrigin) Items(ctx context.Context, tenant string, k *Kind,
+	after, etag string) ([]Document, ListResult, error) {
 	r, age := o.respond(itemName{kind: tenant + k.Name}, etag, func(r *cachedResponse) {
-		r.etag, r.err = o.List(ctx, tenant, k, "", func(docs []Document) error {
-			r.docs = docs
-			return nil
-		})
+		docs, list, err := o.FakeService.Items(ctx, tenant, k, after, "")
+		r.docs, r.etag, r.err = docs, list.ETag, err
 	})
-	if r.err == nil {
-		r.err = page(r.docs, age)
-	}
-	return ListResult{ETag: r.etag, Age: age, PageSize: math.MaxInt}, r.err
+	return r.docs, ListResult{ETag: r.etag, Age: age}, r.err
 }

@@ -26,6 +26,7 @@ type simNode struct {
 	peer     *simNode      // another node with the same tenant, or nil
 	lag      time.Duration // of the origin behind the commits
 	distant  *simOrigin
+	jammer   *jammer
 	neighbor *Tenant // another tenant of the node
 
 	mu        *sync.Mutex // shared with the peer
@@ -87,13 +88,15 @@ func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 		}
 		seed := rapid.Uint64().Draw(r, "seed")
 		n.distant = &simOrigin{
-			fakeOrigin: c.Origin.(*fakeOrigin), rnd: rand.New(rand.NewPCG(seed, 0)),
+			fakeOrigin: serviceOf(c).(*fakeOrigin), rnd: rand.New(rand.NewPCG(seed, 0)),
 		}
-		c.Origin = n.distant
+		c.Origin = guard(n.distant)
 		c.MaxLag = rapid.SampledFrom([]time.Duration{testMaxLag, testMaxLag, 0}).Draw(r, "max lag")
 		for _, change := range configure {
 			change(c)
 		}
+		n.jammer = new(jammer)
+		n.jammer.wrap(c)
 		own := c.TenantBytes("acme")
 		c.TenantBytes = func(tenant string) int64 {
 			if tenant == neighborName {
@@ -121,6 +124,7 @@ func (n *simNode) addPeer(t *testing.T) {
 	p.fixture = newFixture(t, func(c *Config) { *c = n.cache.cfg })
 	p.origin, p.cost, p.user = n.origin, n.cost, n.user
 	p.distant = n.distant
+	p.jammer = n.jammer
 	p.cache.Follow(simLeader{n.tenant})
 	n.peer = p
 }

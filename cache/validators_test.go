@@ -8,33 +8,33 @@ import (
 )
 
 // rowTags is an origin whose ETags come from one row, and never change.
-type rowTags struct{ *fakeOrigin }
+type rowTags struct{ FakeService }
 
 const rowTag = `"row"`
 
 func withRowTags(log *logBuffer) func(*Config) {
 	return func(c *Config) {
 		logTo(log)(c)
-		c.Origin = rowTags{c.Origin.(*fakeOrigin)}
+		c.Origin = guard(rowTags{serviceOf(c)})
 	}
 }
 
-func (o rowTags) Get(ctx context.Context, tenant string, k *Kind,
+func (o rowTags) Item(ctx context.Context, tenant string, k *Kind,
 	key, etag string) (Document, error) {
-	d, err := o.fakeOrigin.Get(ctx, tenant, k, key, etag)
+	d, err := o.FakeService.Item(ctx, tenant, k, key, etag)
 	if d.ETag = rowTag; etag == rowTag {
 		return Document{}, ErrNotModified
 	}
 	return d, err
 }
 
-func (o rowTags) List(ctx context.Context, tenant string, k *Kind, etag string,
-	page func([]Document) error) (string, error) {
+func (o rowTags) Items(ctx context.Context, tenant string, k *Kind,
+	after, etag string) ([]Document, ListResult, error) {
 	if etag == rowTag {
-		return "", ErrNotModified
+		return nil, ListResult{}, ErrNotModified
 	}
-	_, err := o.fakeOrigin.List(ctx, tenant, k, "", page)
-	return rowTag, err
+	docs, _, err := o.FakeService.Items(ctx, tenant, k, after, "")
+	return docs, ListResult{ETag: rowTag}, err
 }
 
 // The first read after the event may come from a late replica, so the next ones lack one too.

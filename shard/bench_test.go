@@ -11,6 +11,8 @@ import (
 	"github.com/puzpuzpuz/xsync/v4"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -26,6 +28,7 @@ func (silentBus) Follow(...string)                 {}
 func (silentBus) Unfollow(...string)               {}
 func (silentBus) Conn(string) int                  { return 0 }
 func (silentBus) Channels(string) []string         { return nil }
+func (silentBus) Prove(context.Context, int) error { return nil }
 func (silentBus) Fence(context.Context, int) error { return nil }
 func (silentBus) Status() []subscriber.ConnStatus  { return make([]subscriber.ConnStatus, 1) }
 
@@ -39,7 +42,8 @@ func newFullNode(b *testing.B) *Node {
 		MaxStale: time.Minute,
 	}
 	c := cache.New(cache.Config{
-		Kinds: []*cache.Kind{k}, Origin: &fakeOrigin{}, ProofTTL: time.Hour, NodeBytes: 8 << 30,
+		Kinds: []*cache.Kind{k}, Origin: origintest.New(&fakeOrigin{}, origin.Config{}),
+		ProofTTL: time.Hour, NodeBytes: 8 << 30,
 	})
 	n := New(Config{Kinds: []*cache.Kind{k}, Cache: c, ActivationsPerSecond: benchTenants})
 	n.SetBus(silentBus{})

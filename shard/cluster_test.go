@@ -537,6 +537,15 @@ func (c fakeClient) AwaitLists(ctx context.Context, at Peer, tenant Activity,
 	return node.AwaitLists(ctx, tenant, needs)
 }
 
+func (c fakeClient) PeekLeader(ctx context.Context, at Peer, tenant string, d KindVersion,
+	key string) (a cache.Answer, ok bool) {
+	node, err := c.find(ctx, at)
+	if err != nil {
+		return a, false
+	}
+	return node.Peek(tenant, d, key)
+}
+
 // exportTimeout returns how long a client waits for a silent node. After the first timeout,
 // it does not wait.
 func (w *fakeNetwork) exportTimeout(id string) time.Duration {

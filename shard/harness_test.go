@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -42,7 +44,8 @@ func newFixture(t *testing.T, cfg Config, configure ...func(*cache.Config)) *fix
 		kind(2, "user", cache.Reference),
 	}, cfg.Kinds...)
 	c := cache.Config{
-		Kinds: cfg.Kinds, Origin: f.origin, MaxLag: 10 * time.Second,
+		Kinds: cfg.Kinds, Origin: reader{origintest.New(f.origin, origin.Config{}), f.origin},
+		MaxLag:      10 * time.Second,
 		SoftTimeout: 200 * time.Millisecond,
 	}
 	for _, change := range configure {
@@ -57,6 +60,20 @@ func newFixture(t *testing.T, cfg Config, configure ...func(*cache.Config)) *fix
 
 // withoutLag turns second reads and disputes off, as "origin.max_lag: 0s" does.
 func withoutLag(c *cache.Config) { c.MaxLag = 0 }
+
+// withSlowLists lets the lists of the origin take hours, as a high origin.timeout does. Its limit of
+// reads in flight is above the number of workers.
+func withSlowLists(c *cache.Config) {
+	c.Origin = origintest.New(c.Origin.(reader).source, origin.Config{
+		Timeout: 2 * time.Hour, ListTimeout: 2 * time.Hour, Concurrency: 1000,
+	})
+}
+
+// reader is the real reader, and the source behind it.
+type reader struct {
+	cache.Origin
+	source *fakeOrigin
+}
 
 // testNode runs a test with a running node in a bubble. At the end, it checks that the node
 // holds nothing.
@@ -207,6 +224,9 @@ func (b *fakeBus) Fence(ctx context.Context, _ int) error {
 	}
 }
 
+// Prove is Fence, because the bus never moves.
+func (b *fakeBus) Prove(ctx context.Context, conn int) error { return b.Fence(ctx, conn) }
+
 func (b *fakeBus) Channels(tenant string) []string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -332,9 +352,9 @@ func (o *fakeOrigin) setValue(value string) {
 	o.value = value
 }
 
-var errDown = &cache.FaultError{Reason: "connect", Err: errors.New("refused")}
+var errDown = errors.New("refused")
 
-func (o *fakeOrigin) Get(_ context.Context, _ string, k *cache.Kind, key,
+func (o *fakeOrigin) Item(_ context.Context, _ string, k *cache.Kind, key,
 	_ string) (cache.Document, error) {
 	if o.itemDelay > 0 {
 		time.Sleep(o.itemDelay) // sleep: only tests in a bubble set a delay
@@ -351,8 +371,8 @@ func (o *fakeOrigin) Get(_ context.Context, _ string, k *cache.Kind, key,
 	return cache.Document{Value: []byte(o.value), Version: 1, Versioned: true}, nil
 }
 
-func (o *fakeOrigin) List(ctx context.Context, tenant string, k *cache.Kind, _ string,
-	page func([]cache.Document) error) (string, error) {
+func (o *fakeOrigin) Items(ctx context.Context, tenant string, k *cache.Kind,
+	_, _ string) (docs []cache.Document, list cache.ListResult, err error) {
 	o.mu.Lock()
 	o.lists = append(o.lists, listRead{tenant, k.Name, time.Since(o.start)})
 	err, delay, value, empty := o.errs[k.Name], o.delay, o.value, o.empty
@@ -360,15 +380,12 @@ func (o *fakeOrigin) List(ctx context.Context, tenant string, k *cache.Kind, _ s
 	select {
 	case <-time.After(delay):
 	case <-ctx.Done():
-		return "", ctx.Err()
+		return nil, list, ctx.Err()
 	}
-	if err != nil {
-		return "", err
+	if err != nil || empty {
+		return nil, list, err
 	}
-	if empty {
-		return "", page(nil)
-	}
-	return "", page([]cache.Document{{Key: "a", Value: []byte(value), Version: 1, Versioned: true}})
+	return []cache.Document{{Key: "a", Value: []byte(value), Version: 1, Versioned: true}}, list, nil
 }
 
 // takeLists returns the reads of lists since the last call.

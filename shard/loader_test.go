@@ -78,7 +78,7 @@ func TestConfirmationDuringLoad(t *testing.T) {
 			f.Errorf("lists %v, want two for each kind", lists)
 		}
 		f.want("acme", "cost", "none", "absent fresh memory")
-	}, withoutLag)
+	}, withoutLag, withSlowLists)
 }
 
 // A doubt between two attempts of a load invalidates the lists of the first one.

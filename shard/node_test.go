@@ -250,7 +250,7 @@ func TestStoppedNodeHoldsNothing(t *testing.T) {
 		f.checkEmpty()
 		f.want("t1", "cost", "a", "1 fresh origin") // does not activate the tenant
 		f.checkEmpty()
-	})
+	}, withSlowLists)
 }
 
 func TestStateNames(t *testing.T) {

@@ -143,7 +143,7 @@ func TestSecondReadDoesNotWaitForOtherTenants(t *testing.T) {
 		if lists := f.takeListNames(); !slices.Contains(lists, "t/role") {
 			f.Errorf("read only %v", lists)
 		}
-	})
+	}, withSlowLists)
 }
 
 func TestOnlyItsSizeMakesAListTooLarge(t *testing.T) {

@@ -98,6 +98,7 @@ func (*fastBus) Unfollow(...string)               {}
 func (*fastBus) Conn(string) int                  { return 0 }
 func (*fastBus) Channels(string) []string         { return nil }
 func (*fastBus) Fence(context.Context, int) error { return nil }
+func (*fastBus) Prove(context.Context, int) error { return nil }
 func (*fastBus) Status() []subscriber.ConnStatus  { return make([]subscriber.ConnStatus, 1) }
 
 func TestConfirmationDuringActivation(t *testing.T) {

@@ -85,7 +85,7 @@ func newAttachment(c *conn, to link) *attachment {
 	}
 	a.dispatcher = &dispatcher{attachment: a, events: &deliverer{
 		names: c.names, kinds: &c.kinds, follows: c.subscriptions.follows, handler: c.handler,
-		metrics: c.metrics,
+		rows: c.cfg.Rows, metrics: c.metrics,
 	}}
 	return a
 }

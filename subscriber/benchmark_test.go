@@ -34,6 +34,7 @@ type latencyHandler struct {
 }
 
 func (l *latencyHandler) Confirmed(int, string)       { l.confirmed <- struct{}{} }
+func (l *latencyHandler) Denied(int, string)          { panic("denial during the measurement") }
 func (l *latencyHandler) Event(e *subscriber.Event)   { l.handled(e.ID) }
 func (l *latencyHandler) Doubt(int, subscriber.Cause) { panic("doubt during the measurement") }
 func (l *latencyHandler) Proof(int, time.Time)        {}

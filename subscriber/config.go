@@ -92,6 +92,9 @@ type Config struct {
 	// Topics are the topics for [Listen] on a sharded bus, which has no patterns.
 	Topics []string
 
+	// Rows gets the messages on [RowsTopic] without decoding, in order with the calls of the
+	// [Handler]. The tenant may be [RoundsTenant]. A node without a database leaves it nil.
+	Rows func(tenant, message string)
 	// Dial opens a connection. Its context ends after ProofTTL. Default: a [net.Dialer].
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// CPUWait returns how long the work of this process waits for a CPU. While that is long, the

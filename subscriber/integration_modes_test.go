@@ -151,7 +151,7 @@ func TestRedisForbiddenTenantAndMarks(t *testing.T) {
 	f := follow(t, config("redis://bus:secret@"+r.Addr()))
 	for doubts := range 2 { // Redis disconnects a client that loses a channel
 		f.degrades("channels of 1 of the tenants", false)
-		f.awaitLine(t, "gap b roles")
+		f.awaitLine(t, "denied b")
 		f.awaitLine(t, "confirmed c")
 		if !f.delivers("a") || !f.delivers("c") || f.has("confirmed b") {
 			t.Errorf("calls %q", f.without("proof"))

@@ -283,7 +283,7 @@ func TestTotalFallsBetweenTwoPages(t *testing.T) {
 		w.Header().Set("X-Next-Page", "2")
 		writeJSON(w, `[{"id":"a"},{"id":"b"}]`)
 	})
-	result, err := r.ListPages(t.Context(), "t", &cache.Kind{Name: "role", Snapshot: true}, "",
+	result, err := r.List(t.Context(), "t", &cache.Kind{Name: "role", Snapshot: true}, "",
 		func([]cache.Document, time.Duration) error { return nil })
 	if err != nil || result.Gap != cache.GapMovedRows {
 		t.Errorf("%v, %v", result.Gap, err)

@@ -161,7 +161,7 @@ func TestHangingRouteBlocksNoOther(t *testing.T) {
 			t.Errorf("other kind: %v", err)
 		}
 		// The server answers with an object instead of a list, but it is asked.
-		_, err = r.List(t.Context(), "a", role, "", func([]cache.Document) error { return nil })
+		_, err = r.List(t.Context(), "a", role, "", ignorePage)
 		if outcome(err) != reasonMalformed {
 			t.Errorf("list of the same kind: %v", err)
 		}

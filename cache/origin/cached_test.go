@@ -27,7 +27,7 @@ func TestAgeOfEachStatus(t *testing.T) {
 			}
 		})
 		doc, _ := r.Get(t.Context(), "t", role, "k", `"1"`)
-		list, _ := r.ListPages(t.Context(), "t", role, `"1"`,
+		list, _ := r.List(t.Context(), "t", role, `"1"`,
 			func(_ []cache.Document, age time.Duration) error {
 				if age != 8*time.Second {
 					t.Errorf("the page is %v old", age)

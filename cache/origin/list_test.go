@@ -28,12 +28,17 @@ func servePages(link string, pages ...string) http.HandlerFunc {
 	}
 }
 
-// listRoles returns key=value for each document of each page.
+func ignorePage([]cache.Document, time.Duration) error { return nil }
+
+// listRoles returns key=value for each document of each page, up to the first unusable one.
 func listRoles(t *testing.T, r *Reader) (pages [][]string, err error) {
 	t.Helper()
-	_, err = r.List(t.Context(), "123", role, "", func(docs []cache.Document) error {
+	_, err = r.List(t.Context(), "123", role, "", func(docs []cache.Document, _ time.Duration) error {
 		page := []string{}
 		for _, d := range docs {
+			if d.Err != nil {
+				return d.Err
+			}
 			page = append(page, d.Key+"="+string(d.Value))
 		}
 		pages = append(pages, page)
@@ -200,7 +205,8 @@ func TestListStopsWhenReceiverFails(t *testing.T) {
 		writeJSON(w, "[]")
 	})
 	errStop := errors.New("stop")
-	_, err := r.List(t.Context(), "123", role, "", func([]cache.Document) error { return errStop })
+	_, err := r.List(t.Context(), "123", role, "",
+		func([]cache.Document, time.Duration) error { return errStop })
 	if !errors.Is(err, errStop) || requests != 1 {
 		t.Errorf("%v after %d requests", err, requests)
 	}
@@ -283,10 +289,9 @@ func TestListETag(t *testing.T) {
 		{"paged", `"v0"`, "", nil, []string{`"v0"`, ""}},
 	} {
 		sent = nil
-		etag, err := r.List(t.Context(), tt.tenant, role, tt.etag,
-			func([]cache.Document) error { return nil })
-		if etag != tt.want || !errors.Is(err, tt.err) || !slices.Equal(sent, tt.sent) {
-			t.Errorf("%s with %q: %q, %v, sent %q", tt.tenant, tt.etag, etag, err, sent)
+		list, err := r.List(t.Context(), tt.tenant, role, tt.etag, ignorePage)
+		if list.ETag != tt.want || !errors.Is(err, tt.err) || !slices.Equal(sent, tt.sent) {
+			t.Errorf("%s with %q: %q, %v, sent %q", tt.tenant, tt.etag, list.ETag, err, sent)
 		}
 	}
 }

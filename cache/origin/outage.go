@@ -19,7 +19,7 @@ func isDown(g *guard.Guard) bool {
 	return g.IsDown() && time.Since(g.LastContact().At) < outageMemory
 }
 
-// Refusal implements [cache.BreakingOrigin].
+// Refusal implements [cache.Origin].
 func (r *Reader) Refusal(tenant string, kind *cache.Kind) error {
 	return r.guardOf(kind).Refusal(guard.Route{Tenant: tenant, Kind: kind.ID})
 }

@@ -20,8 +20,6 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
-
-	"github.com/tenantry/tenantry/cache"
 )
 
 // podLatency is the time of each answer of a pod.
@@ -130,8 +128,7 @@ func (b *balanced) handshakeCount() int {
 var reads = map[string]func(b *balanced, tenant string) error{
 	"item": (*balanced).get,
 	"list": func(b *balanced, tenant string) error {
-		ignore := func([]cache.Document) error { return nil }
-		_, err := b.reader.List(b.Context(), tenant, role, "", ignore)
+		_, err := b.reader.List(b.Context(), tenant, role, "", ignorePage)
 		return err
 	},
 	"passthrough": func(b *balanced, tenant string) error {

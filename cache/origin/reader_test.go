@@ -255,8 +255,8 @@ func TestLastModified(t *testing.T) {
 		if sent != tt.want || errors.Is(err, cache.ErrNotModified) != (tt.want != "") {
 			t.Errorf("%s: sent %q, %v", name, sent, err)
 		}
-		if etag, err := r.List(t.Context(), "123", credits, "", nil); err == nil || etag != "" {
-			t.Errorf("%s: list with %q, %v", name, etag, err)
+		if list, err := r.List(t.Context(), "123", credits, "", nil); err == nil || list.ETag != "" {
+			t.Errorf("%s: list with %q, %v", name, list.ETag, err)
 		}
 	}
 }

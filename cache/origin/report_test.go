@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/tenantry/tenantry/cache"
 )
 
 // logBuffer collects the lines of a JSON log.
@@ -114,7 +112,7 @@ func TestConsequences(t *testing.T) {
 			writeJSON(w, `[]`)
 		}
 	}, func(t *testing.T, r *Reader, _ *memoryNetwork) {
-		_, _ = r.List(t.Context(), "a", role, "", func([]cache.Document) error { return nil })
+		_, _ = r.List(t.Context(), "a", role, "", ignorePage)
 		_, _ = r.Get(t.Context(), "b", role, "x", "")
 		_, _ = r.Passthrough(t.Context(), "c", history, []string{"x", "y"}, "secret=hunter2")
 		for i, want := range []map[string]any{

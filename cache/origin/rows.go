@@ -39,7 +39,7 @@ func (r *Reader) getRow(ctx context.Context, rt guard.Route, k *kind,
 	return q.docs[0], nil
 }
 
-// listRows is [Reader.ListPages] for a kind in a database. The list is always one page: the cache
+// listRows is [Reader.List] for a kind in a database. The list is always one page: the cache
 // would take a later page for a later read, and a later row may show that a key is ambiguous.
 func (r *Reader) listRows(ctx context.Context, rt guard.Route, k *kind,
 	page func([]cache.Document, time.Duration) error) (cache.ListResult, error) {

@@ -121,7 +121,7 @@ var errFound = errors.New("all keys are found")
 
 func (s *search) run(r *Reader, list listName) {
 	missing := len(s.found)
-	result, err := r.ListPages(s.ctx, list.tenant, list.kind, "",
+	result, err := r.List(s.ctx, list.tenant, list.kind, "",
 		func(docs []cache.Document, age time.Duration) error {
 			s.age = max(s.age, age)
 			for _, doc := range docs {

@@ -6,7 +6,7 @@ import (
 )
 
 // ForTrial returns a reader of kinds that are not in force, for [Reader.Get] and
-// [Reader.ListPages]. It shares the connections and limits of r. Its failures are no faults of a
+// [Reader.List]. It shares the connections and limits of r. Its failures are no faults of a
 // tenant, and open no breaker of a kind in force. Do not close it.
 func (r *Reader) ForTrial(kinds []Kind) (*Reader, error) {
 	parsed, err := parseKinds(kinds, &r.cfg)

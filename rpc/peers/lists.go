@@ -9,8 +9,6 @@ import (
 	"github.com/tenantry/tenantry/shard"
 )
 
-var _ shard.ListClient = (*Peers)(nil)
-
 // AwaitLists lets another owner read lists of a tenant; see [shard.Node.AwaitLists]. It returns
 // [shard.ErrNotHeld] if that node refuses, or if its version lacks the call.
 func (p *Peers) AwaitLists(ctx context.Context, at shard.Peer, tenant shard.Activity,

@@ -43,8 +43,6 @@ func (p *Peers) Peek(ctx context.Context, from []shard.Peer, tenant string, d sh
 	return a, false
 }
 
-var _ shard.LeaderPeeker = (*Peers)(nil)
-
 // PeekLeader is [Peers.Peek] for one node. The source of the answer tells whether only an event has
 // set it. Older nodes do not say so.
 func (p *Peers) PeekLeader(ctx context.Context, at shard.Peer, tenant string, d shard.KindVersion,

@@ -15,6 +15,8 @@ import (
 	"github.com/maypok86/otter/v2"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
@@ -184,27 +186,30 @@ func heapValue(i int) []byte {
 // documents is an origin with this number of items in each list.
 type documents int
 
-func (documents) Get(context.Context, string, *cache.Kind, string, string) (cache.Document, error) {
+func (documents) Item(context.Context, string, *cache.Kind,
+	string, string) (cache.Document, error) {
 	return cache.Document{Value: []byte("{}")}, nil
 }
 
-func (n documents) List(_ context.Context, _ string, _ *cache.Kind, _ string,
-	page func([]cache.Document) error) (string, error) {
+func (n documents) Items(context.Context, string, *cache.Kind,
+	string, string) ([]cache.Document, cache.ListResult, error) {
 	docs := make([]cache.Document, n)
 	for i := range docs {
 		docs[i] = cache.Document{
 			Key: heapKey(i), Value: heapValue(i), Version: heapVersion, Versioned: true,
 		}
 	}
-	return "", page(docs)
+	return docs, cache.ListResult{}, nil
 }
+
+func (n documents) reader() cache.Origin { return origintest.New(n, origin.Config{}) }
 
 func loadAll(b *testing.B) func() any {
 	kind := &cache.Kind{
 		Name: "credit-config", TTL: time.Hour, NegativeTTL: time.Minute, MaxStale: time.Minute,
 		Listed: true,
 	}
-	c := cache.New(cache.Config{Kinds: []*cache.Kind{kind}, Origin: documents(heapEntries)})
+	c := cache.New(cache.Config{Kinds: []*cache.Kind{kind}, Origin: documents(heapEntries).reader()})
 	link, tenants := c.NewBusState(), make([]*cache.Tenant, heapTenants())
 	link.Prove(time.Now())
 	for t := range tenants {

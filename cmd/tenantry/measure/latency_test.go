@@ -206,7 +206,7 @@ func startOwner(b *testing.B, r *pacedBus, to *arrivals) *shard.Node {
 	if err != nil {
 		b.Fatal(err)
 	}
-	c := cache.New(cache.Config{Kinds: set.Cache(), Origin: documents(1)})
+	c := cache.New(cache.Config{Kinds: set.Cache(), Origin: documents(1).reader()})
 	n := shard.New(shard.Config{Kinds: set.Cache(), Cache: c, ActivationsPerSecond: pacedTenants()})
 	bus, err := subscriber.New(r.Config, set, owner{n, to},
 		slog.New(slog.DiscardHandler), nil)

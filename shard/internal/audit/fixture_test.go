@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 )
 
 const maxLag = 10 * time.Second
@@ -57,7 +59,8 @@ func runWith(t *testing.T, perSecond int, prepare, test func(f *fixture)) {
 			k.TTL, k.NegativeTTL, k.ConfirmAfter = time.Hour, time.Hour, 200*time.Millisecond
 		}
 		prepare(f)
-		c := cache.New(cache.Config{Kinds: kinds, Origin: f, MaxLag: maxLag})
+		reader := notingReader{origintest.New(f, origin.Config{}), f}
+		c := cache.New(cache.Config{Kinds: kinds, Origin: reader, MaxLag: maxLag})
 		f.Auditor = New(Config{
 			Cache: c, PerSecond: perSecond, MaxLag: maxLag, Logger: slog.New(slog.NewTextHandler(f, nil)),
 			HasRoom: func(string, *cache.Kind) bool { return !f.busy.Load() },
@@ -123,16 +126,27 @@ func render(d cache.Document) cache.Document {
 	return d
 }
 
-// Get derives the ETag from the version, as many origins do.
-func (f *fixture) Get(_ context.Context, _ string, _ *cache.Kind, key,
+// notingReader notes when a read begins. It may then still wait at the guard.
+type notingReader struct {
+	cache.Origin
+	f *fixture
+}
+
+func (r notingReader) Get(ctx context.Context, tenant string, k *cache.Kind,
+	key, etag string) (cache.Document, error) {
+	r.f.locked(func() { r.f.asked[key] = append(r.f.asked[key], time.Now()) })
+	return r.Origin.Get(ctx, tenant, k, key, etag)
+}
+
+// Item derives the ETag from the version, as many origins do.
+func (f *fixture) Item(_ context.Context, _ string, _ *cache.Kind, key,
 	etag string) (cache.Document, error) {
 	defer time.Sleep(150 * time.Millisecond)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked[key] = append(f.asked[key], time.Now())
 	d, ok := f.docs[key]
 	if d.Versioned {
-		d.ETag = fmt.Sprint(d.Version)
+		d.ETag = fmt.Sprintf(`"%d"`, d.Version)
 	}
 	switch {
 	case f.fault != nil:
@@ -145,19 +159,16 @@ func (f *fixture) Get(_ context.Context, _ string, _ *cache.Kind, key,
 	return render(d), nil
 }
 
-func (f *fixture) List(_ context.Context, _ string, _ *cache.Kind, _ string,
-	page func([]cache.Document) error) (_ string, err error) {
-	var all []cache.Document
+func (f *fixture) Items(context.Context, string, *cache.Kind,
+	string, string) (all []cache.Document, list cache.ListResult, err error) {
 	f.locked(func() {
 		for _, d := range f.docs {
 			all = append(all, render(d))
 		}
 		err = f.fault
 	})
-	if time.Sleep(150 * time.Millisecond); err != nil {
-		return "", err
-	}
-	return "", page(all)
+	time.Sleep(150 * time.Millisecond)
+	return all, list, err
 }
 
 func (f *fixture) load() {

@@ -71,12 +71,16 @@ func (s *service) item() string {
 // list returns the keys of the list, such as "[a b]", or the error.
 func (s *service) list() string {
 	var keys []string
-	_, err := s.reader.List(s.t.Context(), "acme", s.kind, "", func(docs []cache.Document) error {
+	add := func(docs []cache.Document, _ time.Duration) error {
 		for _, doc := range docs {
+			if doc.Err != nil {
+				return doc.Err
+			}
 			keys = append(keys, doc.Key)
 		}
 		return nil
-	})
+	}
+	_, err := s.reader.List(s.t.Context(), "acme", s.kind, "", add)
 	if err != nil {
 		return err.Error()
 	}

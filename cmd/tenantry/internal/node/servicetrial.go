@@ -213,7 +213,7 @@ func (p *probe) list(ctx context.Context, item heldItem) error {
 	if p.listed[item.tenant] != "" {
 		return nil
 	}
-	_, err := p.reader.ListPages(ctx, item.tenant, p.kind.Cache(), "",
+	_, err := p.reader.List(ctx, item.tenant, p.kind.Cache(), "",
 		func(docs []cache.Document, _ time.Duration) error {
 			i := slices.IndexFunc(docs, func(d cache.Document) bool { return d.Err == nil })
 			if i < 0 {

@@ -52,7 +52,7 @@ func (r reader) read(ctx context.Context, tenant, key string) string {
 		return describe(string(doc.Value), err)
 	}
 	items := map[string]string{}
-	_, err := r.ListPages(ctx, tenant, r.kind, "", func(docs []cache.Document, _ time.Duration) error {
+	_, err := r.List(ctx, tenant, r.kind, "", func(docs []cache.Document, _ time.Duration) error {
 		for _, doc := range docs {
 			items[doc.Key] = string(doc.Value)
 			if doc.Err != nil {

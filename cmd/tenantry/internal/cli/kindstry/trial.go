@@ -199,7 +199,7 @@ type list struct {
 func (t *Trial) tryList(ctx context.Context, k *kinds.Kind, l *list) error {
 	var came, kept int
 	var unusable error
-	result, err := t.reader.ListPages(ctx, t.tenant, k.Cache(), "",
+	result, err := t.reader.List(ctx, t.tenant, k.Cache(), "",
 		func(page []cache.Document, _ time.Duration) error {
 			came += len(page)
 			for _, doc := range page {

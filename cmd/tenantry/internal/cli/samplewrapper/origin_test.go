@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"go.uber.org/goleak"
 
@@ -58,7 +59,14 @@ func TestOriginReaderReadsSample(t *testing.T) {
 		}
 	}
 	n := 0
-	count := func(docs []cache.Document) error { n += len(docs); return nil }
+	count := func(docs []cache.Document, _ time.Duration) error {
+		for _, d := range docs {
+			if d.Err == nil {
+				n++
+			}
+		}
+		return nil
+	}
 	if _, err := r.List(t.Context(), "123", kind, "", count); err != nil || n != 1200 {
 		t.Errorf("%d documents, %v", n, err)
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestRowsAreEventsForAPlainHandler(t *testing.T) {
+func TestRowsAreEventsWithoutADatabase(t *testing.T) {
 	bubble(t, Config{Connections: 2}, func(t *testing.T, b *fakeBus, s *Subscriber, r *recorder) {
 		s.Replace(namedKinds{topics: []string{RowsTopic}}, func() {})
 		s.Follow("a")
