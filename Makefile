@@ -181,7 +181,7 @@ clients: build ## Run the examples of docs/languages.md, and other clients
 .PHONY: libraries
 libraries: build ## Check the TypeScript client, install it and the Go library, and run their examples
 	@bash .ci/prepare-tests nginx openssl
-	@bash .ci/build-previous $(OLDEST) bin/tenantry-oldest
+	@bash .ci/build-previous $(PREVIOUS) bin/tenantry-previous
 	@bash rpc/client-checks/libraries
 
 .PHONY: library-python

@@ -151,7 +151,7 @@ func (s *replyScript) next() (*tenantryv1.Freshness, []string, error) {
 		e.Knowledge = &tenantryv1.Knowledge{OfChange: words[0] == "mixed"}
 	case "busy":
 		e.Reason = "busy"
-	case "old":
+	case "untold":
 	default:
 		state := tenantryv1.Freshness_State_value[strings.ToUpper(words[0])]
 		f := &tenantryv1.Freshness{State: tenantryv1.Freshness_State(state), Current: isCurrent}

@@ -16,8 +16,13 @@ LEVELS: tuple[Freshness, ...] = ("fresh", "provisional", "stale")
 
 # With these reasons, a node says nothing about the data, so any other node may answer.
 _NODE_FAULTS = ("busy", "no_keys", "no_owner", "canceled")
-# A Knowledge detail starts with these bytes if of_change is true.
-_OF_CHANGE = b"\x08\x01"
+# The version of the rules in 0.8.0, the oldest release that this library supports.
+_OLDEST_RULES = 3
+# The numbers of the fields that this library reads in the details of an error.
+_REASON = 1  # of ErrorInfo
+_OF_CHANGE = 1  # of Knowledge
+_STATE = 1  # of Freshness
+_CURRENT = 9  # of Freshness
 
 
 @dataclass(frozen=True)
@@ -91,7 +96,7 @@ def parse(url: str, request: dict[str, Any], status: int, body: bytes) -> Outcom
     try:
         response = json.loads(body)
         if status != 200:
-            return _failure(url, response)
+            return _failure(url, request, response)
         return _answer(url, request, response)
     except (ArithmeticError, AttributeError, LookupError, RecursionError, TypeError, ValueError):
         advice = "use the rpc port of a node (7070 by default), or check the proxy's route"
@@ -107,18 +112,18 @@ def _answer(url: str, request: dict[str, Any], response: dict[str, Any]) -> Outc
     freshness = LEVELS[LEVELS.index(response["freshness"]["state"].lower())]
     is_stale = freshness == "stale"
 
-    # Old nodes ignore the fields that they do not know. All that have batches know quantities.
-    ignores_current = request["current"] and not response["freshness"].get("current")
-    is_single = "operation" in request
-    ignores_quantity = is_single and "quantity" in request and response.get("rules", 0) < 2
-    if ignores_current or ignores_quantity:
+    # A node ignores the fields that it does not know. So an answer that lacks a field which this
+    # library needs is an error, and never a yes.
+    if request["current"] and not response["freshness"].get("current"):
         raise _old_node(url)
 
     if "key" in request:
         value = json.loads(_bytes(response["value"]), parse_float=Decimal)
         return Outcome(Entry(value, freshness), freshness, "fresh" if is_stale else None)
 
-    if is_single:
+    if response.get("rules", 0) < _OLDEST_RULES:
+        raise _old_node(url)
+    if "operation" in request:
         results = [{**response, "operation": request["operation"]}]
     else:
         results = response["results"]
@@ -144,19 +149,14 @@ def _decision(result: dict[str, Any], freshness: Freshness) -> Decision:
     )
 
 
-def _failure(url: str, response: dict[str, Any]) -> Outcome:
+def _failure(url: str, request: dict[str, Any], response: dict[str, Any]) -> Outcome:
     if response.get("reason") == "busy":  # The node has not looked at the protocol.
         raise NodeFault(f"{url}: {response['error']}", "busy")
     code = response["code"]
     message = response.get("message", code)
-    # Details are binary protobuf. Only their first field matters here: a tag, and then a small
-    # number, or a length and a short text. Each error of a node has an ErrorInfo.
-    details = {detail["type"]: _bytes(detail.get("value", "")) for detail in response["details"]}
-    info = details["google.rpc.ErrorInfo"]
-    reason = info[2 : 2 + info[1]].decode()
+    details = {d["type"]: _fields(_bytes(d.get("value", ""))) for d in response["details"]}
+    reason = details["google.rpc.ErrorInfo"][_REASON].decode()  # Each error of a node has one.
 
-    if code == "unimplemented":
-        raise _old_node(url)
     if reason in _NODE_FAULTS:
         raise NodeFault(f"{url}: {message}", reason)
     if code == "invalid_argument":
@@ -167,22 +167,56 @@ def _failure(url: str, response: dict[str, Any]) -> Outcome:
         advice = 'pass a valid token for this tenant ("tenantry token new" makes one)'
         return Outcome(TokenRefused(f"{url}: {message}; {advice}", reason))
     if code == "not_found":
-        levels = {bytes([8, number]): level for number, level in enumerate(LEVELS, 1)}
-        state = details.get("tenantry.v1.Freshness", b"")[:2]
-        return Outcome(NotFound(message, reason), levels.get(state))
+        freshness = details.get("tenantry.v1.Freshness")
+        if freshness is None:
+            return Outcome(NotFound(message, reason))
+        if request["current"] and not freshness.get(_CURRENT):
+            raise _old_node(url)
+        levels = dict(enumerate(LEVELS, 1))
+        return Outcome(NotFound(message, reason), levels.get(freshness.get(_STATE, 0)))
 
     error = Unavailable(f"{url}: {message}", reason)
     if code == "resource_exhausted":
         return Outcome(error)  # A limit holds, although another node has room.
-    # An empty Knowledge says that the node knows of no change. Nodes before 0.7.0 send none.
+    # Without a Knowledge, the node may know of a change.
     knowledge = details.get("tenantry.v1.Knowledge")
-    yields_to: Freshness = "stale" if knowledge == b"" else "fresh"
-    knows_change = knowledge is not None and knowledge.startswith(_OF_CHANGE)
+    knows_change = knowledge is not None and bool(knowledge.get(_OF_CHANGE))
+    yields_to: Freshness = "fresh" if knowledge is None or knows_change else "stale"
     return Outcome(error, yields_to=yields_to, knows_change=knows_change)
 
 
 def _old_node(url: str) -> NodeFault:
-    return NodeFault(f"{url} is too old for this call; upgrade it", "old_node")
+    problem = "the node is too old for this library; upgrade it to 0.8.0"
+    return NodeFault(f"{url}: {problem}", "old_node")
+
+
+def _fields(data: bytes) -> dict[int, Any]:
+    """Decode a protobuf message into an integer or bytes for each field number."""
+    fields: dict[int, Any] = {}
+    at = 0
+    while at < len(data):
+        tag, at = _varint(data, at)
+        number, wire_type = divmod(tag, 8)
+        if wire_type == 0:
+            fields[number], at = _varint(data, at)
+            continue
+        if wire_type == 2:
+            size, at = _varint(data, at)
+        else:
+            size = {1: 8, 5: 4}[wire_type]
+        fields[number] = data[at : at + size]
+        at += size
+    return fields
+
+
+def _varint(data: bytes, start: int) -> tuple[int, int]:
+    """Return the number that begins at an index, and the index after it."""
+    number = 0
+    for i, byte in enumerate(data[start : start + 10]):
+        number |= (byte & 0x7F) << (7 * i)
+        if byte < 0x80:
+            return number, start + i + 1
+    raise ValueError("a number has no end")
 
 
 def _bytes(text: str) -> bytes:

@@ -144,7 +144,7 @@ class Client:
         outcome = self._call(method, request)
         decisions = cast(Decisions, outcome.result)
         is_accepted = accept_stale > 0 and outcome.age <= accept_stale
-        # Nodes before 0.9.0 send each stale yes.
+        # Nodes of 0.8.0 send each stale yes.
         if outcome.freshness == "stale" and any(decisions) and not is_accepted:
             raise Unavailable("allowed but stale; check the origin of the nodes", "stale")
         return decisions

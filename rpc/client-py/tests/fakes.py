@@ -10,7 +10,7 @@ from socketserver import BaseRequestHandler, ThreadingTCPServer
 
 
 def answer(state="FRESH", **fields):
-    return 200, {"freshness": {"state": state}, "rules": 3, **fields}
+    return 200, {"freshness": {"state": state, "current": True}, "rules": 3, **fields}
 
 
 def yes(state="FRESH"):

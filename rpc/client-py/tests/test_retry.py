@@ -5,14 +5,14 @@ import json
 import unittest
 from unittest import mock
 
-from fakes import Fake, answer, batch, failure, hang_up, no, silence, value, yes
+from fakes import Fake, batch, failure, hang_up, no, silence, value, yes
 
 import tenantry
 from tenantry._answers import NodeFault
 
 LACKS_DATA = failure("unavailable", "connect", {"tenantry.v1.Knowledge": b""})
 KNOWS_CHANGE = failure("unavailable", "too_old", {"tenantry.v1.Knowledge": b"\x08\x01"})
-OF_OLD_NODE = failure("unavailable", "timeout")
+UNTOLD = failure("unavailable", "timeout")
 ABSENT = failure("not_found", "absent", {"tenantry.v1.Freshness": b"\x08\x01\x10\x01"})
 ABSENT_IN_GRACE = failure("not_found", "absent", {"tenantry.v1.Freshness": b"\x08\x02"})
 
@@ -77,8 +77,8 @@ class RetryTests(unittest.TestCase):
             "no data, then a stale denial": (LACKS_DATA, no("STALE"), yes(), "stale no"),
             "a change, then a grace": (KNOWS_CHANGE, grace, "too_old"),
             "a change, then a fresh yes": (KNOWS_CHANGE, yes(), "fresh yes"),
-            "an old node's error, then a grace": (OF_OLD_NODE, grace, "timeout"),
-            "an old node's error, then a fresh yes": (OF_OLD_NODE, yes(), "fresh yes"),
+            "an untold cause, then a grace": (UNTOLD, grace, "timeout"),
+            "an untold cause, then a fresh yes": (UNTOLD, yes(), "fresh yes"),
             "only two more nodes": (LACKS_DATA, LACKS_DATA, LACKS_DATA, yes(), "connect"),
             "dead nodes do not count": (hang_up, hang_up, hang_up, grace, "provisional yes"),
             "a busy node": (failure("unavailable", "busy"), grace, "provisional yes"),
@@ -101,9 +101,9 @@ class RetryTests(unittest.TestCase):
             "a change, then a stale denial": (stale, KNOWS_CHANGE, no("STALE"), "too_old"),
             "a change, then a fresh yes": (stale, KNOWS_CHANGE, yes(), "fresh yes"),
             "not to a lack of data": (stale, LACKS_DATA, "stale"),
-            "not to an old node's error": (stale, OF_OLD_NODE, "stale"),
+            "not to an untold cause": (stale, UNTOLD, "stale"),
             "a stale denial": (stale, no("STALE"), yes(), "stale no"),
-            "an old node's error, then a denial": (stale, OF_OLD_NODE, no("STALE"), "stale no"),
+            "an untold cause, then a denial": (stale, UNTOLD, no("STALE"), "stale no"),
         }
         self.check(decide, cases)
 
@@ -139,7 +139,6 @@ class RetryTests(unittest.TestCase):
             "more rights": (stale, batch("FRESH", True, True), "stale"),
             "denials": (batch("STALE", False, False), batch("FRESH", True, True), [False, False]),
             "a missing result": (batch("FRESH", True), "unreachable"),
-            "a node without batches": (failure("unimplemented", "unknown_method"), "old_node"),
         }
         self.check(decide_two, cases)
 
@@ -155,12 +154,6 @@ class RetryTests(unittest.TestCase):
             "a change, then an older absence": (KNOWS_CHANGE, ABSENT_IN_GRACE, "too_old"),
         }
         self.check(read, cases)
-
-    def test_a_node_that_ignores_an_option_has_no_say(self):
-        ignorant = answer(allowed=True, rules=0)
-        for option in ({"current": True}, {"quantity": 3}):
-            with self.subTest(option), self.assertRaisesRegex(tenantry.Unavailable, "upgrade it"):
-                decide(self.client(ignorant), **option)
 
     def test_later_calls_avoid_a_failed_node(self):
         for reply in (hang_up, yes("STALE"), LACKS_DATA):

@@ -12,13 +12,14 @@ from fakes import Fake, batch, failure, no, value, yes
 import tenantry
 
 CASES = Path(__file__).parents[2] / "internal/retry/testdata/libraries.txt"
+STATES = ["FRESH", "PROVISIONAL", "STALE"]
 KNOWLEDGE = "tenantry.v1.Knowledge"
 ERRORS = {
     "cold": failure("unavailable", "connect", {KNOWLEDGE: b""}),
     "changed": failure("unavailable", "connect", {KNOWLEDGE: b"\x08\x01"}),
     "refused": failure("unavailable", "stale", {KNOWLEDGE: b""}),
     "mixed": failure("unavailable", "stale", {KNOWLEDGE: b"\x08\x01"}),
-    "old": failure("unavailable", "connect"),
+    "untold": failure("unavailable", "connect"),
     "busy": failure("unavailable", "busy"),
 }
 
@@ -26,29 +27,43 @@ ERRORS = {
 def reply(text: str) -> tuple[int, dict[str, Any]]:
     if text in ERRORS:
         return ERRORS[text]
-    state, *words = text.upper().split()
-    if len(words) > 1:
-        return batch(state, *(word == "YES" for word in words))
+    level, *words = text.upper().split()
+    state = level if level in STATES else "FRESH"
+    is_current = level != "NONCURRENT"
     if words == ["ABSENT"]:
-        number = ["FRESH", "PROVISIONAL", "STALE"].index(state) + 1
-        return failure("not_found", "absent", {"tenantry.v1.Freshness": bytes([8, number])})
-    return {"YES": yes(state), "NO": no(state)}.get(words[0]) or value(state, words[0])
+        # As at a real node, an age, a name, and an epoch stand between the state and current.
+        freshness = bytes([8, STATES.index(state) + 1]) + b"\x1a\x03\x08\x80\x01\x3a\x01n"
+        freshness += b"\x41" + 4 * b"\x48\x01" + (b"\x48\x01" if is_current else b"")
+        return failure("not_found", "absent", {"tenantry.v1.Freshness": freshness})
+    if len(words) > 1:
+        status, answer = batch(state, *(word == "YES" for word in words))
+    else:
+        status, answer = {"YES": yes(state), "NO": no(state)}.get(words[0]) or value(state, *words)
+    if level == "OUTDATED":
+        answer["rules"] = 2
+    if level == "UNVERSIONED":
+        del answer["rules"]
+    if not is_current:
+        del answer["freshness"]["current"]
+    return status, answer
 
 
 def describe(client: tenantry.Client, call: str) -> str:
-    accept_stale = 3600 if call.startswith("tolerant ") else 0
+    current = call.startswith("current ")
+    options = {"current": current, "accept_stale": 3600 if call.startswith("tolerant ") else 0}
     try:
-        if call == "read":
-            entry = client.get(1, "config", "a")
+        if call.endswith("read"):
+            entry = client.get(1, "config", "a", current)
             return f"{entry.freshness} {entry.value}"
         if call.endswith("decision"):
-            decisions = [client.authorize(1, "0", "ann", accept_stale=accept_stale)]
+            decisions = [client.authorize(1, "0", "ann", **options)]
         else:
-            decisions = list(client.authorize_many(1, ["0", "1"], "ann", accept_stale=accept_stale))
+            decisions = list(client.authorize_many(1, ["0", "1"], "ann", **options))
     except tenantry.NotFound:
         return "absent"
-    except tenantry.Unavailable:
-        return "unavailable"
+    except tenantry.Unavailable as error:
+        asks_for_upgrade = "too old for this library; upgrade it to 0.8.0" in str(error)
+        return "too old" if error.reason == "old_node" and asks_for_upgrade else "unavailable"
     return " ".join([decisions[0].freshness, *("yes" if d else "no" for d in decisions)])
 
 

@@ -14,8 +14,6 @@ const RING_TIMEOUT_MS = 2000;
 const RING_PAUSE_MS = 500;
 /** Bounds the tenants whose owners and spellings the client remembers. */
 const MAX_REMEMBERED = 100_000;
-/** Outlasts a restart of the node that has options, and ends after a rollback. */
-const OPTIONS_MS = 60_000;
 
 export interface Member {
   name: string;
@@ -35,7 +33,6 @@ export class Cluster {
   #ring: Ring | undefined;
   #loading: AbortController | undefined;
   #nextLoad = 0;
-  #optionsUntil = 0;
   readonly #epochs = new WeakMap<Session, bigint>();
   readonly #owners = new Map<string, Member[]>();
   readonly #spellings = new Map<string, string>();
@@ -50,16 +47,6 @@ export class Cluster {
       const place = Math.floor(Math.random() * (this.configured.length + 1));
       this.configured.splice(place, 0, new Endpoint(url, url, settings, overloads));
     }
-  }
-
-  /** Notes that a node has options for decisions, which version 1 of the rules lacks. */
-  sawOptions(): void {
-    this.#optionsUntil = performance.now() + OPTIONS_MS;
-  }
-
-  /** The oldest version of the rules that knows the settings of the cluster. */
-  get minRules(): number {
-    return performance.now() < this.#optionsUntil ? 2 : 0;
   }
 
   get awaitsFirstRing(): boolean {
@@ -142,7 +129,7 @@ export class Cluster {
     }
     const alone = this.configured.includes(from) && ring.members.every((m) => m.name === node);
     const members = known && !alone ? ring.members : [];
-    this.members = members.map((m) => ({ name: m.name, endpoint: this.#locate(m, ring, from) }));
+    this.members = members.map((m) => ({ name: m.name, endpoint: this.#locate(m, from) }));
     this.#ring = ring;
     this.secondhand = !this.configured.includes(from);
     this.#owners.clear();
@@ -150,7 +137,7 @@ export class Cluster {
     for (const endpoint of before) if (!after.has(endpoint)) endpoint.close();
   }
 
-  #locate(member: RingMember, ring: Ring, from: Endpoint): Endpoint | undefined {
+  #locate(member: RingMember, from: Endpoint): Endpoint | undefined {
     const text = `${from.address.protocol}//${member.rpcAddress}`;
     const url = URL.canParse(text) ? new URL(text) : undefined;
     // The loopback address of another machine would send the token to a stranger on this one.
@@ -164,7 +151,7 @@ export class Cluster {
     if (endpoint?.url !== url.origin) {
       endpoint = new Endpoint(url, from.configured, this.settings, this.overloads);
     }
-    endpoint.identity = new Identity(member, ring, endpoint.identity);
+    endpoint.identity = new Identity(member);
     return endpoint;
   }
 }

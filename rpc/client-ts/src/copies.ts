@@ -216,8 +216,7 @@ export class TenantCopies implements Keeper, Resident {
     this.#hand = undefined; // it holds on to the old tables of a map
     this.#vacancies = undefined;
     for (const [kind, key, copy] of this.#all()) {
-      const grace = copy.digest ? GRACE_MS : 0; // an older node renews nothing
-      if (copy.expires + grace <= now) this.#take(kind, key);
+      if (copy.expires + GRACE_MS <= now) this.#take(kind, key);
     }
     // One whose copies were dropped stays until it is idle, because an outage needs its session.
     const hasLingered = this.#longestLife === 0 && this.#expires <= now;

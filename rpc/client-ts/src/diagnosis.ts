@@ -59,18 +59,14 @@ export function advise(url: string, code: ErrorCode, message: string): string {
 
 /** Says why a session did not open at an address that may answer other calls. */
 export function explainSession(cause: unknown): string {
-  const error = ConnectError.from(cause);
-  const text = describe(error);
-  if (error.code === Code.Unimplemented) {
-    return `${text}; the node is older than this client, so upgrade it`;
-  }
-  return `${text}; a proxy on the way must pass HTTP/2 streams in both directions`;
+  if (cause instanceof TenantryError) return cause.message;
+  return `${describe(cause)}; a proxy on the way must pass HTTP/2 streams in both directions`;
 }
 
 /** Reports whether a session failed for a reason that also stops all other calls. */
 export function isOutage(cause: unknown): boolean {
   const error = ConnectError.from(cause);
-  if (error.details.length > 0) return error.code !== Code.Unimplemented;
+  if (error.details.length > 0) return true;
   return /ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UNREACH/.test(describe(error));
 }
 

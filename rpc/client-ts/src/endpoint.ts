@@ -11,7 +11,7 @@ import { DecisionService } from "./gen/tenantry/v1/decision_pb.js";
 import { EntitlementService } from "./gen/tenantry/v1/entitlement_pb.js";
 import type { Request, Response } from "./http.js";
 import { startHttp2 } from "./http2.js";
-import { checkingNames, type Identity } from "./identity.js";
+import type { Identity } from "./identity.js";
 import { Overload, type OverloadBudget } from "./overload.js";
 import { Pool } from "./pool.js";
 import type { Settings } from "./settings.js";
@@ -60,7 +60,7 @@ export class Endpoint {
     const transport = createTransport({
       ...this.#common(),
       httpClient: (request) => this.#call(request),
-      interceptors: [refuseAdminPort, checkingNames(this)],
+      interceptors: [refuseAdminPort],
       useBinaryFormat: true,
       sendCompression: null,
       compressMinBytes: 0,

@@ -85,5 +85,5 @@ export function isNodeFault(error: TenantryError): boolean {
   return nodeFaults.includes(error.reason);
 }
 
-/** Whether the node of an error knows of a change. A node before 0.7.0 does not tell. */
+/** Whether the node of an error knows of a change. Without an entry, it may. */
 export const knowsChange = new WeakMap<TenantryError, boolean>();

@@ -105,7 +105,7 @@ function failureOf(error: unknown): Outcome {
   if (error.code === "unauthenticated" || UNLOGGED.includes(error.reason)) outcome.local = true;
   if (error.reason === "stale") {
     outcome.freshness = "stale";
-    // This process refuses for an older node, and adds no knowledge.
+    // This process refuses for a node of 0.8.0, and adds no knowledge.
     if (!knowsChange.has(error)) outcome.local = true;
   }
   return outcome;

@@ -3,11 +3,12 @@ import { performance } from "node:perf_hooks";
 import type { Backend, Key, OnDemandKind, PassOptions } from "./backend.js";
 import { type Call, Calls } from "./calls.js";
 import { hasYes, Unconfirmed } from "./confirm.js";
-import { askCurrent, isCurrent } from "./current.js";
+import { isCurrent } from "./current.js";
 import type { Entry } from "./entry.js";
 import { TenantryError } from "./errors.js";
 import { type Send, unary } from "./failover.js";
 import { checkKey, checkName, covers } from "./names.js";
+import { ignoresCurrent } from "./oldnode.js";
 import { decideFromReads, readInSession } from "./reads.js";
 import * as requests from "./requests.js";
 import { decideAtNodes, improveReads, Trip } from "./retry.js";
@@ -126,14 +127,12 @@ export class Remote implements Backend {
 
   readMany(tenant: string, keys: Key[], options?: AgeOptions) {
     checkName("tenant", tenant);
-    return this.#calls.run(options, (call) =>
-      askCurrent(options, async (bounds) => {
-        const items = keys.map(({ kind, key }) => toItem(kind, key, bounds));
-        const trip = new Trip(await this.#routers.current(), call, tenant);
-        trip.byHttp = true;
-        return improveReads(trip, items, await trip.first(requests.readMany(tenant, items)));
-      }),
-    );
+    return this.#calls.run(options, async (call) => {
+      const items = keys.map(({ kind, key }) => toItem(kind, key, options));
+      const trip = new Trip(await this.#routers.current(), call, tenant);
+      trip.byHttp = true;
+      return improveReads(trip, items, await trip.first(requests.readMany(tenant, items)));
+    });
   }
 
   pass(tenant: string, kind: OnDemandKind, path: string, options?: PassOptions) {
@@ -170,14 +169,15 @@ export class Remote implements Backend {
     checkName("tenant", tenant);
     const mode = this.#keeps(tenant) ? (isBounded(options) ? "bounded" : "near") : "plain";
     this.#stats.misses++;
-    const [result] = await askCurrent(options, async (bounds) => {
-      const item = toItem(kind, key, bounds);
-      const trip = new Trip(router, call, tenant);
-      const inSession = await readInSession(trip, item, mode);
-      trip.byHttp = !inSession;
-      const first = inSession ?? (await trip.first(requests.readOne(tenant, item)));
-      return improveReads(trip, [item], [first]);
-    });
+    const item = toItem(kind, key, options);
+    const trip = new Trip(router, call, tenant);
+    let first = await readInSession(trip, item, mode);
+    // A unary call refuses an answer that is not current, and asks other nodes.
+    if (!first || ignoresCurrent(item, first)) {
+      trip.byHttp = true;
+      first = await trip.first(requests.readOne(tenant, item));
+    }
+    const [result] = await improveReads(trip, [item], [first]);
     return orThrow(result) as Entry;
   }
 
@@ -232,10 +232,8 @@ export class Remote implements Backend {
       if (isFinal(decision.allowed, own.terms)) return decision;
       return new Unconfirmed([decision], router, call.deadline);
     }
-    const minRules = () => router.shared.cluster.minRules;
-    const [decision] = await this.#askNodes(router, call, q, options, (bounds) =>
-      requests.asBatch(requests.ask(q, bounds, minRules)),
-    );
+    const ask = requests.asBatch(requests.ask(q, options));
+    const [decision] = await this.#askNodes(router, call, q, options, ask);
     return decision as Decision;
   }
 
@@ -249,8 +247,7 @@ export class Remote implements Backend {
       ? { decisions: near, terms: inputs.terms }
       : await this.#decideFromReads(router, call, q, operations, options);
     if (!own) {
-      const askMany = (bounds?: AgeOptions) => requests.askMany(q, operations, bounds);
-      return this.#askNodes(router, call, q, options, askMany);
+      return this.#askNodes(router, call, q, options, requests.askMany(q, operations, options));
     }
     if (isFinal(hasYes(own.decisions), own.terms)) return own.decisions;
     return new Unconfirmed(own.decisions, router, call.deadline);
@@ -262,14 +259,11 @@ export class Remote implements Backend {
     call: Call,
     q: Question,
     options: CostOptions | undefined,
-    ask: (bounds: AgeOptions | undefined) => requests.Ask<Decision[]>,
+    ask: requests.Ask<Decision[]>,
   ): Promise<Decision[]> {
     q.atNode = true;
     const inSession = this.#usesCopies(q, options);
-    const results = await askCurrent(options, (bounds) =>
-      decideAtNodes(new Trip(router, call, q.tenant), ask(bounds), inSession),
-    );
-    const decisions = results.map(orThrow);
+    const decisions = await decideAtNodes(new Trip(router, call, q.tenant), ask, inSession);
     refuseStale(q, decisions, options);
     return decisions;
   }
@@ -277,7 +271,7 @@ export class Remote implements Backend {
   /** Runs after the call that found the no, so that its end cannot turn the no into an error. */
   #confirm(first: Decision | Unconfirmed, q: Question, options?: AgeOptions) {
     if (!(first instanceof Unconfirmed)) return first;
-    const ask = requests.asBatch(requests.ask(q, undefined, () => RULES));
+    const ask = requests.asBatch(requests.ask(q, undefined, RULES));
     return first.confirm(this.#calls, q, ask, options).then(([final]) => final as Decision);
   }
 

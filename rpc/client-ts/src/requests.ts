@@ -6,10 +6,12 @@ import { isCurrent } from "./current.js";
 import { advise, diagnose } from "./diagnosis.js";
 import { MAX_RESPONSE_BYTES } from "./endpoint.js";
 import type { Entry } from "./entry.js";
-import { type ErrorCode, isNodeFault, TenantryError, unavailable } from "./errors.js";
+import { type ErrorCode, isNodeFault, TenantryError } from "./errors.js";
 import type { RequestOptions, Send } from "./failover.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
+import type { Freshness as FreshnessMessage } from "./gen/tenantry/v1/freshness_pb.js";
 import { checkKey } from "./names.js";
+import { ignoresCurrent, OLDEST_RULES, oldNode } from "./oldnode.js";
 import type { Judge } from "./question.js";
 import { checksRoles, notConfigured, type Question, tooFewCredits } from "./rules.js";
 import type { CostOptions, Decision, Freshness, Reason, ReasonCode } from "./types.js";
@@ -18,7 +20,11 @@ import { acceptStale, maxAge, toEntry, toFreshness } from "./wire.js";
 export function readMany(tenant: string, items: BatchGetItem[]): Send<(Entry | TenantryError)[]> {
   return async (endpoint, options) => {
     const { results, node } = await endpoint.cache.batchGet({ tenant, items }, options);
-    return items.map((_, i) => toEntry(results[i], node));
+    return items.map((item, i) => {
+      const entry = toEntry(results[i], node);
+      if (ignoresCurrent(item, entry)) throw oldNode(endpoint.url);
+      return entry;
+    });
   };
 }
 
@@ -26,6 +32,7 @@ export function readOne(tenant: string, item: BatchGetItem): Send<Entry | Tenant
   return async (endpoint, options) => {
     const { results, node } = await endpoint.cache.batchGet({ tenant, items: [item] }, options);
     const entry = toEntry(results[0], node);
+    if (ignoresCurrent(item, entry)) throw oldNode(endpoint.url);
     if (entry instanceof TenantryError && isNodeFault(entry)) throw entry;
     return entry;
   };
@@ -34,24 +41,24 @@ export function readOne(tenant: string, item: BatchGetItem): Send<Entry | Tenant
 /** One attempt of a question. */
 export type Ask<T> = (judge: Judge, options: RequestOptions) => Promise<T>;
 
-const aboutCredits = ["operation_not_configured", "balance_unknown", "credits_insufficient"];
-
-function oldNode(url: string): TenantryError {
-  const problem = "is too old for this question or for the settings of the cluster";
-  return unavailable("old_node", `${url} ${problem}; upgrade it`);
+/** Returns the freshness of a node's decision, or throws if the node is too old for the request. */
+function checkedFreshness(
+  url: string,
+  request: { current: boolean },
+  response: { rules: number; freshness?: FreshnessMessage | undefined },
+  minRules: number,
+): Freshness {
+  const freshness = toFreshness(response.freshness);
+  if (response.rules < minRules || ignoresCurrent(request, { freshness })) throw oldNode(url);
+  return freshness;
 }
 
 /** Lets a node decide. It takes no answer from rules before `minRules`. */
 export function ask(
   q: Question,
   bounds: CostOptions | undefined,
-  minRules: () => number,
+  minRules = OLDEST_RULES,
 ): Ask<Decision> {
-  // Version 1 of the rules ignores what it does not know, and does not name itself.
-  const checkRules = (url: string, rules: number) => {
-    const hasQuantity = q.quantity && q.type !== "permit";
-    if (rules < minRules() || (hasQuantity && rules < 2)) throw oldNode(url);
-  };
   const request = {
     tenant: q.tenant,
     operation: q.operation,
@@ -67,41 +74,37 @@ export function ask(
         { ...request, skipCredits: q.type === "permit" },
         options,
       );
-      checkRules(url, m.rules);
-      const [all, freshness] = [m.reasons.map(toReason), toFreshness(m.freshness)];
-      if (q.type === "authorize") return toDecision(m.allowed, all, freshness, m);
-      // An older node checks the credits anyway.
-      const reasons = all.filter(({ code }) => !aboutCredits.includes(code));
-      const allowed = all.length > 0 ? reasons.length === 0 : m.allowed;
-      return toDecision(allowed, reasons, freshness, { role: m.role, roles: m.roles });
+      const freshness = checkedFreshness(url, request, m, minRules);
+      return toDecision(m.allowed, m.reasons.map(toReason), freshness, m);
     };
   }
   return async ({ entitlement, url }, options) => {
     try {
       const skipBalanceIfFree = q.hidesBalance === true;
       const m = await entitlement.checkCredits({ ...request, skipBalanceIfFree }, options);
-      checkRules(url, m.rules);
+      const freshness = checkedFreshness(url, request, m, minRules);
       const passes = m.canAfford || q.type === "price"; // as in the rules: the cost exists
       const reasons = passes ? [] : [tooFewCredits(m.creditCost, m.availableCredits)];
-      return toDecision(passes, reasons, toFreshness(m.freshness), m);
+      return toDecision(passes, reasons, freshness, m);
     } catch (cause) {
       const { code, reason, message, freshness } = diagnose(url, cause);
       if (code !== "not_found" || !freshness) throw cause;
+      if (ignoresCurrent(request, { freshness })) throw oldNode(url);
       if (reason !== "absent") return toDecision(false, [notConfigured(q)], freshness, {});
       // The error lacks the cost, which a decision from copies has.
       const price = await entitlement.checkCredits({ ...request, userId: "" }, options);
-      checkRules(url, price.rules);
+      if (price.rules < minRules) throw oldNode(url);
       return toDecision(false, [{ code: "balance_unknown", text: message }], freshness, price);
     }
   };
 }
 
-/** Is {@link ask} for a batch. Nodes before 0.7.0 name no rules. */
+/** Is {@link ask} for a batch. */
 export function askMany(
   q: Question,
   operations: string[],
   bounds: CostOptions | undefined,
-  minRules = 0,
+  minRules = OLDEST_RULES,
 ): Ask<Decision[]> {
   const request = {
     tenant: q.tenant,
@@ -114,12 +117,9 @@ export function askMany(
     acceptStale: acceptStale(bounds),
   };
   return async ({ decisions, url }, options) => {
-    const m = await decisions.authorizeMany(request, options).catch((cause) => {
-      throw ConnectError.from(cause).code === Code.Unimplemented ? oldNode(url) : cause;
-    });
-    if (m.rules < minRules) throw oldNode(url);
+    const m = await decisions.authorizeMany(request, options);
+    const freshness = checkedFreshness(url, request, m, minRules);
     if (m.results.length !== operations.length) throw new ConnectError("wrong number of results");
-    const freshness = toFreshness(m.freshness);
     return m.results.map((r) => toDecision(r.allowed, r.reasons.map(toReason), freshness, r));
   };
 }

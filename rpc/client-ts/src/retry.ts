@@ -133,7 +133,7 @@ export async function decideAtNodes(
   const send: Send<Decision[]> = (endpoint, options) => {
     const isRepeat = trip.tried.indexOf(endpoint) < trip.tried.length - 1;
     const session = inSession && !isRepeat ? trip.router.sessionAt(endpoint) : undefined;
-    if (session?.takesQuestions) return ask(judgeIn(session, trip.call, trip.tenant), options);
+    if (session) return ask(judgeIn(session, trip.call, trip.tenant), options);
     trip.byHttp = true;
     return ask(endpoint, options);
   };

@@ -105,7 +105,7 @@ export class Router implements SessionListener {
   tick(): void {
     this.idle++;
     for (const { session } of this.#links.values()) session.tick(this.idle);
-    // A stranger with the name of a member before 0.5.0 must not keep the client for good.
+    // The configured addresses have the last word on the ring, so the client looks for their return.
     const { secondhand, configured } = this.shared.cluster;
     if (secondhand) for (const endpoint of configured) this.#dial(endpoint);
     if (this.#moved) this.#releaseMoved();
@@ -146,9 +146,8 @@ export class Router implements SessionListener {
     this.#wake();
   }
 
-  ponged(session: Session, { epoch, options }: SessionPong): void {
+  ponged(session: Session, { epoch }: SessionPong): void {
     const { cluster } = this.shared;
-    if (options) cluster.sawOptions();
     if (cluster.isAuthority(session) || !this.sessions.some((s) => cluster.isAuthority(s))) {
       void cluster.follow(session, epoch, this.token);
     }

@@ -14,6 +14,7 @@ import {
 import { processOf } from "./identity.js";
 import type { Keeper } from "./keeper.js";
 import { Lease } from "./lease.js";
+import { oldNode } from "./oldnode.js";
 import { Outbox, Read, type Request } from "./outbox.js";
 import type { Terms } from "./rules.js";
 import { toEntry, toExtra, toOffer, toTerms } from "./wire.js";
@@ -56,7 +57,6 @@ export class Session {
   /** The name of the node. It is empty until the first pong. */
   node = "";
   state: "opening" | "ready" | "draining" | "silent" | "closed" = "opening";
-  takesQuestions = false;
   /** The node follows a database, and has no proof from it. */
   unproven = false;
   /** The time of the last pong with such a proof. */
@@ -265,6 +265,7 @@ export class Session {
   }
 
   #pong(pong: SessionPong): void {
+    if (!pong.takesQuestions) throw oldNode(this.endpoint.url);
     this.endpoint.identity?.checkSession(pong.node, this.#process);
     const { skew } = this.lease;
     this.lease.renew(pong);
@@ -273,7 +274,6 @@ export class Session {
     }
     this.node = pong.node;
     this.terms = toTerms(pong);
-    this.takesQuestions = pong.takesQuestions;
     this.unproven = pong.unproven;
     if (!pong.unproven) this.provenAt = this.lease.renewed;
     this.#enter(pong.draining ? "draining" : "ready");

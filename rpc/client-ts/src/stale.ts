@@ -10,7 +10,7 @@ export function mayGrant({ state, ageMs }: Freshness, options: StaleOptions | un
   return state !== "stale" || (acceptedMs > 0 && ageMs <= acceptedMs);
 }
 
-/** Throws for a stale yes, as a node does. Nodes before 0.9.0 send each one. */
+/** Throws for a stale yes, as a node does. Nodes of 0.8.0 send each one. */
 export function refuseStale(
   q: Question,
   decisions: Decision[],

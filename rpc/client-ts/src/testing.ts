@@ -3,7 +3,7 @@
 import { EventEmitter, on } from "node:events";
 import { type Backend, type Key, newStats } from "./backend.js";
 import { Client } from "./client.js";
-import { isCurrent, notCurrent } from "./current.js";
+import { isCurrent } from "./current.js";
 import { parseValue } from "./documents.js";
 import type { Entry } from "./entry.js";
 import { closed, invalid, TenantryError, unavailable } from "./errors.js";
@@ -251,4 +251,9 @@ function nameOf(tenant: string, kind: string, key: string): string {
 /** Returns a role or a plan. It ignores the index that `forEach` passes in place of `except`. */
 function grant(permissions: string[], except: string[] | number | undefined) {
   return typeof except === "number" ? { permissions } : { permissions, except };
+}
+
+function notCurrent(): TenantryError {
+  const message = "the node has no current answer, because the origin fails or is behind; retry";
+  return unavailable("stale", message);
 }

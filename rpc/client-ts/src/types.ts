@@ -148,7 +148,7 @@ export interface Freshness {
   version?: string;
   /** Identifies the state of an entry for {@link ReadOptions.after}. */
   token?: string;
-  /** The node says that the answer is current. A node before 0.4.0 reads the origin instead. */
+  /** The node says that the answer is current. */
   current?: true;
 }
 
@@ -201,7 +201,7 @@ export interface Decision {
   cost: string | undefined;
   /** The payer's credits with the digits of the origin, if the decision read them. */
   available: string | undefined;
-  /** The first of the user's roles that permits a yes. Nodes before 0.5.0 name none. */
+  /** The first of the user's roles that permits a yes. */
   role?: string;
   /** The roles of the user, for a no. */
   roles?: string[];

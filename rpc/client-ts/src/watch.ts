@@ -93,12 +93,6 @@ function open(tenant: string, position: Uint8Array, options: WatchOptions): Send
     const messages = endpoint.cache.watch(request, { headers, signal: controller.signal });
     const rest = messages[Symbol.asyncIterator]();
     const first: WatchResponse | undefined = (await rest.next()).value;
-    try {
-      if (first) endpoint.identity?.checkNames(first);
-    } catch (error) {
-      abort();
-      throw error;
-    }
     return { began, skew, first, rest, abort };
   };
 }

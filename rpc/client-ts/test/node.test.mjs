@@ -41,7 +41,7 @@ const [node, secure, previous] = await Promise.all([
     tls: { cert: "tenantry.pem", key: "tenantry.key" },
     auth: { mode: "tokens", tokens_file: "tokens.yaml" },
   }),
-  startNode(origin, {}, inRepository("bin/tenantry-oldest")),
+  startNode(origin, {}, inRepository("bin/tenantry-previous")),
 ]);
 const secureUrl = `https://localhost:${secure.port}`;
 const verdict = ({ freshness, ...rest }) => rest;
@@ -114,9 +114,8 @@ describe("one node", { concurrency: 4 }, () => {
           ["checkCredits"],
         ]) {
           const want = verdict(await near(() => local[method](tenant, operation, user)));
-          const { role, roles, ...ofOldNode } = want;
           const got = await Promise.all(remotes.map((c) => c[method](tenant, operation, user)));
-          assert.deepEqual(got.map(verdict), [want, ofOldNode]);
+          assert.deepEqual(got.map(verdict), [want, want]);
         }
       }
     }
@@ -209,11 +208,10 @@ describe("one node", { concurrency: 4 }, () => {
         (at) => `server { listen ${at} ${flags}; location /cache/ { proxy_pass ${node.url}/; }
         ssl_certificate tenantry.pem; ssl_certificate_key tenantry.key; }`,
       );
-    for (const [url, why] of [
-      [previous.url, /older/],
-      [`http://127.0.0.1:${await proxy("")}/cache`, /HTTP\/2/],
-      [`https://localhost:${await proxy("ssl")}/cache`, /HTTP\/2/],
-      [`https://localhost:${await proxy("ssl http2")}/cache`, /HTTP\/2/],
+    for (const url of [
+      `http://127.0.0.1:${await proxy("")}/cache`,
+      `https://localhost:${await proxy("ssl")}/cache`,
+      `https://localhost:${await proxy("ssl http2")}/cache`,
     ]) {
       const c = connect(t, url, { tls });
       for (let i = 0; i < 5; i++) {
@@ -223,7 +221,7 @@ describe("one node", { concurrency: 4 }, () => {
       assert.ok((await c.watch(123, { proofs: true }).next()).value.position);
       assert.equal(c.log.length, 1);
       assert.ok(c.log[0].includes(url));
-      assert.match(c.log[0], why);
+      assert.match(c.log[0], /HTTP\/2/);
     }
   });
 
@@ -237,7 +235,6 @@ describe("one node", { concurrency: 4 }, () => {
       [`https://${node.rpc}`, /use an http:/],
       [`http://${secure.rpc}`, /https:/],
       [node.admin, new RegExp(`admin port.*rpc port, ${node.rpc}`)],
-      [previous.admin, /rpc port/],
       [secure.admin.replace("127.0.0.1", "localhost"), /rpc port/],
       [`http://${origin.redis}`, /rpc port|a node runs/],
       [origin.url, /rpc port/],

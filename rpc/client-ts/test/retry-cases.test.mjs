@@ -10,14 +10,19 @@ import { connect, folder, inRepository, newCertificate } from "./servers.mjs";
 
 const cert = newCertificate();
 const STATES = { fresh: 1, provisional: 2, stale: 3 };
+const RULES = { outdated: 2, unversioned: 0 };
 const ERRORS = {
   cold: { reason: "connect", knowledge: { ofChange: false } },
   changed: { reason: "connect", knowledge: { ofChange: true } },
   refused: { reason: "stale", knowledge: { ofChange: false } },
   mixed: { reason: "stale", knowledge: { ofChange: true } },
-  old: { reason: "connect" },
+  untold: { reason: "connect" },
   busy: { reason: "busy" },
 };
+
+function freshnessOf(level) {
+  return { state: STATES[level] ?? STATES.fresh, current: level !== "noncurrent" };
+}
 
 function toConnectError({ reason, knowledge }) {
   const error = new ConnectError(reason, Code.Unavailable);
@@ -30,28 +35,35 @@ function toConnectError({ reason, knowledge }) {
 function decisionsOf([first, ...words]) {
   if (ERRORS[first]) throw toConnectError(ERRORS[first]);
   const results = words.map((word) => ({ allowed: word === "yes" }));
-  return { ...results[0], results, freshness: { state: STATES[first] }, rules: 100 };
+  return { ...results[0], results, freshness: freshnessOf(first), rules: RULES[first] ?? 3 };
 }
 
 function itemOf([first, value]) {
   if (first === "busy") throw toConnectError(ERRORS.busy);
   if (ERRORS[first]) return { error: { code: "unavailable", ...ERRORS[first] } };
-  const freshness = { state: STATES[first] };
+  const freshness = freshnessOf(first);
   if (value === "absent") return { error: { code: "not_found", reason: "absent" }, freshness };
   return { value: Buffer.from(value), freshness };
 }
 
 async function describe(client, call) {
-  if (call === "read") {
-    const [entry] = await client.batchGet("t", [{ kind: "config", key: "a" }]);
+  const options = { current: call.startsWith("current ") };
+  if (call.endsWith("read")) {
+    const [entry] = await client.batchGet("t", [{ kind: "config", key: "a" }], options);
     if (entry instanceof Error) throw entry;
     return `${entry.freshness.state} ${entry.value}`;
   }
-  const options = call.startsWith("tolerant ") ? { acceptStaleMs: 3_600_000 } : {};
+  if (call.startsWith("tolerant ")) options.acceptStaleMs = 3_600_000;
   const all = call.endsWith("decision")
     ? [await client.authorize("t", "0", "ann", options)]
     : await client.authorizeMany("t", ["0", "1"], "ann", options);
   return [all[0].freshness.state, ...all.map((d) => (d.allowed ? "yes" : "no"))].join(" ");
+}
+
+function describeError({ code, reason, message }) {
+  const asksForUpgrade = message.includes("too old for this library; upgrade it to 0.8.0");
+  if (code === "unavailable" && reason === "old_node" && asksForUpgrade) return "too old";
+  return code === "not_found" ? "absent" : code;
 }
 
 test("the retry cases of all libraries", async (t) => {
@@ -83,9 +95,7 @@ test("the retry cases of all libraries", async (t) => {
       const [each, calls] = call === "peak" ? ["decision", 300] : [call, 1];
       requests = 0;
       for (let i = 0; i < calls; i++) {
-        const got = await describe(client, each).catch(({ code }) =>
-          code === "not_found" ? "absent" : code,
-        );
+        const got = await describe(client, each).catch(describeError);
         assert.equal(got, want);
       }
       assert.ok(requests <= calls + calls / 10 + 20, `${requests} requests`);

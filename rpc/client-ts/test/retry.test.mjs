@@ -23,7 +23,7 @@ const knowledge = {
   "stale no": { state: 3, allowed: false },
   cold: { failure: { ofChange: false } },
   changed: { failure: { ofChange: true } },
-  "0.6.0": { failure: undefined },
+  untold: { failure: undefined },
 };
 
 /** Returns the error of a call of its own. */
@@ -37,7 +37,7 @@ function toConnectError(failure) {
 
 async function startReplica(t, name) {
   const node = await scriptedNode(t, { cert, key: readFileSync(`${folder}/tenantry.key`) });
-  Object.assign(node.pong, { node: name, takesQuestions: true });
+  node.pong.node = name;
   node.questions = 0;
   node.know = (how) => {
     const { state, allowed, failure } = knowledge[how];
@@ -53,7 +53,6 @@ async function startReplica(t, name) {
       }),
     };
     const read = () => (state ? { value: Buffer.from("{}"), freshness } : { error });
-    node.pong.takesQuestions = how !== "0.6.0";
     node.respond = ({ question }) => {
       if (question.case) node.questions++;
       if (!question.case || !state) return { result: read() };
@@ -127,8 +126,8 @@ for (const [name, options] of [
       ["stale no", "fresh", "stale false"],
       ["changed", "suspended", "fresh false"],
       ["changed", "grace", "unavailable"],
-      ["0.6.0", "fresh", "fresh true"],
-      ["0.6.0", "grace", "unavailable"],
+      ["untold", "fresh", "fresh true"],
+      ["untold", "grace", "unavailable"],
     ]) {
       await tell(client, [first, a], [second, b]);
       assert.equal(await decide(client), want, `${a}, then ${b}`);
@@ -249,7 +248,7 @@ test("with confirm_no, a node decides a batch without any yes again", async (t) 
   // On a busy machine, an answer may come too late to count.
   await until(async () => (await ask("other", "another")).every(Boolean));
 
-  node.authorizeMany = () => ({ results, freshness: { state: 1 } }); // it may have older rules
+  node.authorizeMany = () => ({ results, freshness: { state: 1 }, rules: RULES - 1 });
   assert.deepEqual(await ask("other", "another"), [false, false]);
 });
 

@@ -44,16 +44,17 @@ test("a node and a near cache follow the rules of saas", async (t) => {
   }
 });
 
-test("a node that would ignore the question has no answer", async (t) => {
-  const node = await startNode(await startOrigin(), {}, inRepository("bin/tenantry-oldest"));
-  const client = connect(t, node.url);
-  await until(async () => (await client.authorize(123, create, "user-1")).allowed);
-  for (const call of [
-    () => client.authorize(123, create, "user-1", { quantity: 1e9 }),
-    () => client.checkCredits(123, create, { userId: "user-1", quantity: 1e9 }),
-    () => client.authorizeMany(123, [create], "user-1"),
-  ]) {
-    await assert.rejects(call, { code: "unavailable", reason: "old_node" });
+test("a node of the previous release takes quantities and batches", async (t) => {
+  const node = await startNode(await startOrigin(), {}, inRepository("bin/tenantry-previous"));
+  for (const client of [connect(t, node.url), connect(t, node.url, { nearCache: undefined })]) {
+    await until(async () => (await client.authorize(123, create, "user-1")).allowed);
+    const many = { quantity: 1e9 };
+    const decisions = [
+      await client.authorize(123, create, "user-1", many),
+      await client.checkCredits(123, create, { userId: "user-1", ...many }),
+      ...(await client.authorizeMany(123, [create], "user-1", many)),
+    ];
+    assert.deepEqual(decisions.map(verdict), Array(3).fill("credits_insufficient"));
   }
 });
 
@@ -79,7 +80,7 @@ test("the fake has accounts and plans, and middleware takes a quantity", async (
   assert.equal(await status("n=4"), 200);
 });
 
-for (const binary of ["bin/tenantry", "bin/tenantry-oldest"]) {
+for (const binary of ["bin/tenantry", "bin/tenantry-previous"]) {
   test(`a current call at ${binary} shows the change before it`, async (t) => {
     const origin = await startOrigin();
     const client = connect(t, (await startNode(origin, {}, inRepository(binary))).url);

@@ -27,7 +27,13 @@ export function fresh(value, more) {
 /** Serves sessions whose events the test orders. With `held`, reads wait there for `answer`. */
 export async function scriptedNode(t, tls) {
   const node = {
-    pong: { node: "scripted", leaseMs: 60_000, rules: 2, activeStatuses: ["active"] },
+    pong: {
+      node: "scripted",
+      leaseMs: 60_000,
+      rules: 2,
+      activeStatuses: ["active"],
+      takesQuestions: true,
+    },
     held: undefined,
     released: [],
     renewals: false,

@@ -321,7 +321,7 @@ test("a decision takes no inputs from a second session", async (t) => {
   await assert.rejects(answer, { code: "unavailable" }); // these nodes cannot decide
 });
 
-test("a current read takes no copy, joins no read, and asks an older node again", async (t) => {
+test("a current read takes no copy, joins no read, and refuses another answer", async (t) => {
   const { node, client, get, nextRead } = await setUp(t);
   const current = (key) => client.get("t", "user", key, { current: true });
   const result = (freshness) => ({ result: { value: Buffer.from("2"), freshness } });
@@ -337,14 +337,22 @@ test("a current read takes no copy, joins no read, and asks an older node again"
   node.answer(open, 1);
   await earlier;
 
-  const refused = assert.rejects(current("k"), { code: "unavailable", reason: "stale" });
-  node.answer(await nextRead(), 0, {
-    result: { error: { code: "not_found" }, freshness: { state: 1 } },
-  });
-  const again = await nextRead();
-  assert.equal(again.item.maxAge.seconds, 0n);
-  node.answer(again, 0, result({ state: 3 }));
+  const refused = assert.rejects(current("k"), { code: "unavailable" }); // it has no unary calls
+  node.answer(await nextRead(), 0, result({ state: 1 }));
   await refused;
+});
+
+test("a node whose pong lacks a field gives no inputs for a decision", async (t) => {
+  const cert = newCertificate();
+  const node = await scriptedNode(t, { cert, key: readFileSync(`${folder}/tenantry.key`) });
+  node.pong.takesQuestions = false;
+  node.authorize = () => ({ allowed: true, rules: 2, freshness: { state: 1 } });
+  node.batchGet = () => ({ results: [{ value: Buffer.from("1"), freshness: { state: 1 } }] });
+  const client = connect(t, node.url, { tls: { ca: cert, servername: "localhost" } });
+  await assert.rejects(client.authorize("t", "crm.leads.create", "u"), { reason: "old_node" });
+  await until(async () => (await client.get("t", "user", "k")) && client.log.length > 0);
+  assert.match(client.log.join(), /too old for this library; upgrade it to 0\.8\.0/);
+  assert.equal(client.stats().sessionReads, 0);
 });
 
 test("with confirm_no, only a usable answer of a node replaces a no", async (t) => {

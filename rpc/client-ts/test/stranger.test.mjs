@@ -20,7 +20,7 @@ const cert = newCertificate();
 const key = readFileSync(join(folder, "tenantry.key"));
 const down = { serve: (_, res) => res.writeHead(503).end() };
 
-/** Starts a node whose answers have a label. Without an ID, it acts like a node of 0.4.0. */
+/** Starts a node whose answers have a label. */
 async function start(t, label, name, processId) {
   const node = await scriptedNode(t, { cert, key });
   const freshness = { state: 1, source: 1, node: name };
@@ -28,7 +28,7 @@ async function start(t, label, name, processId) {
   return Object.assign(node, {
     processId,
     held: { push: (...reads) => reads.map((read) => node.answer(read, label)) },
-    authorize: () => ({ allowed: true, creditCost: label, freshness }),
+    authorize: () => ({ allowed: true, creditCost: label, freshness, rules: 3 }),
     async *watch() {
       yield { node: name, what: { case: "change", value: { key: label } } };
     },
@@ -37,7 +37,7 @@ async function start(t, label, name, processId) {
 
 /** Gives a node a ring with one owner. */
 function announce(node, owner, url = owner.url) {
-  const processId = node.processId ? owner.processId : undefined;
+  const { processId } = owner;
   const members = [{ name: owner.pong.node, rpcAddress: new URL(url).host, processId }];
   const algorithm = "consistent-1.1+1/xxhash64/";
   node.ring = { epoch: 1n, algorithm, partitions: 1, replicas: 1, owners: [0], members };
@@ -73,9 +73,9 @@ async function askUntil(client, check) {
 
 const all = (label) => (got) => got.every((one) => one === label);
 
-async function setUp(t, [seedId, ownerId, name, id]) {
-  const seed = await start(t, "seed", "n0", seedId);
-  const owner = await start(t, "owner", "n1", ownerId);
+async function setUp(t, [name, id]) {
+  const seed = await start(t, "seed", "n0", "a");
+  const owner = await start(t, "owner", "n1", "b");
   const stranger = await start(t, "stranger", name, id);
   announce(seed, owner);
   announce(owner, owner);
@@ -94,15 +94,11 @@ async function comeBack(t, seed, id) {
   seed.successor = undefined;
 }
 
-// The IDs of the configured node and the owner, and the stranger's name and ID.
+// The name and the ID of a stranger.
 const cases = {
-  "same name": ["a", "b", "n1", "x"],
-  "other name": ["a", "b", "s1", "x"],
-  "older stranger": ["a", "b", "n1", ""],
-  "older owner": ["a", "", "n1", "x"],
-  "older configured node": ["", "b", "n1", "x"],
-  "older cluster": ["", "", "n1", "x"],
-  "all older, another name": ["", "", "s1", ""],
+  "same name": ["n1", "x"],
+  "other name": ["s1", "x"],
+  "no ID": ["n1", ""],
 };
 
 describe("a reused address", { concurrency: true }, () => {
@@ -129,27 +125,25 @@ describe("a reused address", { concurrency: true }, () => {
       // A stall of this process may end the session, and with it the requests for the ring.
       await askUntil(client, () => asked > 1 || stranger.tokens.length > 1);
     });
-
-    test(`${name}: the member itself restarts`, async (t) => {
-      const { seed, owner, client } = await setUp(t, ids);
-      const next = await start(t, "next", "n1", ids[3]);
-      announce(next, next, owner.url);
-      announce(seed, next, owner.url);
-      replace(owner, next);
-      await askUntil(client, all("next"));
-    });
   }
 
-  test("among nodes of 0.4.0, the same name passes only during the outage", async (t) => {
-    const { seed, owner, stranger, client } = await setUp(t, ["", "", "n1", ""]);
-    const { ring } = stranger;
+  test("the member itself restarts", async (t) => {
+    const { seed, owner, client } = await setUp(t, ["n1", "x"]);
+    const next = await start(t, "next", "n1", "c");
+    announce(next, next, owner.url);
+    announce(seed, next, owner.url);
+    replace(owner, next);
+    await askUntil(client, all("next"));
+  });
+
+  test("a name alone earns no trust", async (t) => {
+    const { seed, owner, stranger, client } = await setUp(t, ["n1", ""]);
+    announce(seed, stranger, owner.url);
     let asked = 0;
-    Object.defineProperty(stranger, "ring", { get: () => ++asked && ring });
-    replace(seed, down);
+    const { ring } = seed;
+    Object.defineProperty(seed, "ring", { get: () => ++asked && ring });
     replace(owner, stranger);
-    await until(async () => all("stranger")(await labels(client)) && asked);
-    await comeBack(t, seed, "");
-    await until(async () => all("moved")(await labels(client)));
+    await askUntil(client, (got) => all("seed")(got) && asked > 0 && stranger.tokens.length > 3);
   });
 });
 

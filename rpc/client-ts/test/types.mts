@@ -21,7 +21,7 @@ export const consumers = [
   new SmartCRMConsumer({ client: new FakeClient(), tenantId: 123 }),
 ];
 
-// Each method that has gained a parameter is still a callback for a list.
+// Each method with an optional parameter is still a callback for a list.
 declare const crm: SmartCRMConsumer;
 declare const fake: FakeClient;
 declare const ids: string[];
@@ -37,7 +37,7 @@ crm.getRolePermissions("sales", true);
 // @ts-expect-error: an unknown option
 crm.getRolePermissions("sales", { fresh: true });
 
-// Subclasses and stand-ins have the signatures of 0.3.0 or 0.4.0.
+// Subclasses and stand-ins need no parameter for an index.
 export class Consumer extends SmartCRMConsumer {
   override getCreditCost(id: Id) {
     return super.getCreditCost(id);
