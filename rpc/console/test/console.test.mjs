@@ -704,7 +704,7 @@ test("of several troubles, the headline names the worst, and a list the others",
     member("node-3", { busLive: false, reasons: ["bus connection 0 is not live: i/o timeout"] }),
     member("node-4", { unreachable: true, release: undefined, activeTenants: undefined }),
     member("node-5", { state: "STATE_DRAINING", reasons: ["draining"] }),
-    member("node-6", { release: undefined, version: "d1a23688" }),
+    member("node-6"),
   ];
   const names = members.map(({ name }) => ({ name }));
   const rings = [6, 4].map((n) => {

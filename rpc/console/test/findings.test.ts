@@ -16,8 +16,8 @@ const sentences = (facts: Partial<Facts>) =>
 const bus = "bus connection 0 is not live: connection refused";
 const origin = "the origin does not answer: timeout";
 
-test("healthy nodes have no findings, also those that send no texts", () => {
-  assert.deepEqual(find({ members: [node("a"), { name: "old", state: "ready" }] }), []);
+test("healthy nodes have no findings", () => {
+  assert.deepEqual(find({ members: [node("a"), { name: "b", state: "ready" }] }), []);
 });
 
 test("the worst comes first, and each trouble is said once", () => {

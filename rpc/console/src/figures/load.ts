@@ -2,7 +2,7 @@
 
 import { count, plural } from "../lib/format.js";
 
-/** Load is NodeLoad in Connect's JSON, which omits zero values. Older nodes send none. */
+/** Load is NodeLoad in Connect's JSON, which omits zero values. A silent node has none. */
 export interface Load {
   originLimit?: number;
   originInFlight?: number;

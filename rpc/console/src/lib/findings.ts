@@ -5,7 +5,7 @@ import { causes, failedQuery, noConnection, noProof } from "./database.ts";
 import { originIsDown, problem, withRedis } from "./explain.js";
 import { list, plural } from "./format.js";
 
-/** Member is a part of the message Member. Nodes before 0.8.0 send no texts. */
+/** Member is a part of the message Member. */
 export interface Member {
   name: string;
   state: string;

@@ -8,7 +8,7 @@ import { percent, plural, seconds } from "./format.js";
  * verdict returns the tone ("good", "busy", or "bad"), the worst finding if something is wrong, the
  * other findings, and a summary of the nodes and their answers.
  */
-export function verdict({ members, troubled, history, node, self, isReplica }, lost) {
+export function verdict({ members, troubled, history, node, isReplica }, lost) {
   if (lost)
     return {
       tone: "bad",
@@ -23,11 +23,7 @@ export function verdict({ members, troubled, history, node, self, isReplica }, l
   const present = members.filter(
     (m) => m.state !== "left" && !(m.state === "dead" && seconds(m.inState) > 600),
   );
-  // Behind a balancer, a node before 0.8.0 may answer. It tells its texts only in GetNode.
-  const { reasons, degraded } = self;
-  const withTexts = (m) =>
-    m.name === self.node && !m.release ? { ...m, reasons, degraded } : m;
-  const answering = present.filter((m) => !isSilent(m)).map(withTexts);
+  const answering = present.filter((m) => !isSilent(m));
   const all = findings({
     members: answering,
     silent: present.filter(isSilent).map((m) => m.name),

@@ -25,7 +25,7 @@ async function getAll(tenant: string, kind: string, keys: string[]): Promise<Res
 /** explainUser asks for the settings each time, because a node may have reloaded them. */
 export async function explainUser(tenant: string, user: string): Promise<Report> {
   const { decisions, kinds } = await call("ClusterService/GetNode");
-  if (!decisions) throw new Error('This node is older than this page. Use "tenantry explain".');
+  if (!decisions) throw new Error("This node is too old for this page. Upgrade it to 0.8.0.");
   // Each entry has its own call, so a slow one hides no other.
   const get = async (kind: string, key: string) => (await getAll(tenant, kind, [key]))[0] ?? {};
   return readReport({ ...decisions, kinds, tenant, get }, user);
