@@ -605,7 +605,7 @@ type AuditCounts struct {
 	Nines float64 `protobuf:"fixed64,8,opt,name=nines,proto3" json:"nines,omitempty"`
 	// Why a node's results are missing or incomplete.
 	Error string `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`
-	// The node takes no samples, because of its configuration or version.
+	// The node takes no samples, because of its configuration.
 	Off           bool `protobuf:"varint,10,opt,name=off,proto3" json:"off,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

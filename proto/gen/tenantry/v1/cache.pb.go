@@ -672,7 +672,7 @@ func (x *BatchGetError) GetKnowledge() *Knowledge {
 }
 
 // Knowledge comes with the code "unavailable", and says which answer of another node
-// may replace the error. Without it, as from nodes before 0.7.0, take only a FRESH one.
+// may replace the error. Without it, take only a FRESH one.
 type Knowledge struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node knows of a change or a dispute that affects the request. Another node may
@@ -680,7 +680,7 @@ type Knowledge struct {
 	// node's grace period counts too.
 	OfChange bool `protobuf:"varint,1,opt,name=of_change,json=ofChange,proto3" json:"of_change,omitempty"`
 	// The node has known of that change for at least this long. Another node that still
-	// heard events after that has not missed it. Nodes before 0.8.0 do not set it.
+	// heard events after that has not missed it.
 	Age           *durationpb.Duration `protobuf:"bytes,2,opt,name=age,proto3" json:"age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -328,9 +328,7 @@ type RingMember struct {
 	Zone       string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
 	// New at each start. Another cluster may reuse the address and the name, so take a
 	// response from `rpc_address` only if its header `Tenantry-Process` has this value.
-	//
-	// Empty for a member before 0.5.0, which sends no such header. Absent if the ring
-	// comes from such a node. In both cases, match the name in SessionPong.
+	// If it is empty, take no response from there.
 	ProcessId     *string `protobuf:"bytes,4,opt,name=process_id,json=processId,proto3,oneof" json:"process_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -633,10 +631,10 @@ type Member struct {
 	AdminAddress string `protobuf:"bytes,13,opt,name=admin_address,json=adminAddress,proto3" json:"admin_address,omitempty"`
 	// The listed node did not answer for this call.
 	Unreachable bool `protobuf:"varint,14,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
-	// Absent if the listed node is unreachable or too old.
+	// Absent if the listed node is unreachable.
 	Load *NodeLoad `protobuf:"bytes,15,opt,name=load,proto3" json:"load,omitempty"`
-	// Release of the binary, such as "0.8.0". Empty if the listed node did not answer, or
-	// if it or the answering node is older than 0.8.0. So are `reasons` and `degraded`.
+	// Release of the binary, such as "0.8.0". Empty if the listed node did not answer.
+	// So are `reasons` and `degraded`.
 	Release string `protobuf:"bytes,16,opt,name=release,proto3" json:"release,omitempty"`
 	// As in GetNodeResponse.
 	Reasons []string `protobuf:"bytes,17,rep,name=reasons,proto3" json:"reasons,omitempty"`
@@ -895,7 +893,7 @@ func (x *NodeLoad) GetRecoveryLists() uint32 {
 
 type ListMembersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in GetNodeRequest.
+	// Only for nodes, as in GetNodeRequest.
 	WithDetails   bool `protobuf:"varint,1,opt,name=with_details,json=withDetails,proto3" json:"with_details,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1639,7 +1637,7 @@ type GetNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty means the node that receives the call.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Only for calls between nodes. A client gets the details of `reasons` and `degraded`
+	// Only for nodes: asks for the details of `reasons` and `degraded`. A client gets them
 	// if it has the scope `admin` for all tenants, because they may quote any tenant's data.
 	WithDetails   bool `protobuf:"varint,2,opt,name=with_details,json=withDetails,proto3" json:"with_details,omitempty"`
 	unknownFields protoimpl.UnknownFields

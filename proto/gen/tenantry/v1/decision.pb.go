@@ -135,8 +135,7 @@ type AuthorizeManyResponse struct {
 	Results []*AuthorizeManyResult `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	// The worst of all inputs. It has no token.
 	Freshness *Freshness `protobuf:"bytes,2,opt,name=freshness,proto3" json:"freshness,omitempty"`
-	// As in AuthorizeResponse. Nodes before 0.7.0 send 0, and do not recheck a batch's
-	// denials under `decisions.confirm_no`.
+	// As in AuthorizeResponse.
 	Rules         uint32 `protobuf:"varint,3,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

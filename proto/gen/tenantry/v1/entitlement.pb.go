@@ -30,10 +30,9 @@ type CheckCreditsRequest struct {
 	// Optional. Without it, the response has only the cost, and can_afford is false.
 	UserId string `protobuf:"bytes,3,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
 	// Multiplies the cost exactly. A decimal number above 0 with at most 64 digits, such
-	// as "0.5". Check `rules` in the response.
+	// as "0.5".
 	Quantity *string `protobuf:"bytes,4,opt,name=quantity,proto3,oneof" json:"quantity,omitempty"`
-	// If the cost is 0, read no balance, and leave available_credits empty. Release 0.5.0
-	// ignores it.
+	// If the cost is 0, read no balance, and leave available_credits empty.
 	SkipBalanceIfFree bool `protobuf:"varint,5,opt,name=skip_balance_if_free,json=skipBalanceIfFree,proto3" json:"skip_balance_if_free,omitempty"`
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
@@ -150,7 +149,7 @@ type CheckCreditsResponse struct {
 	// May be empty if the cost is 0 or the balance is unlimited.
 	AvailableCredits string     `protobuf:"bytes,4,opt,name=available_credits,json=availableCredits,proto3" json:"available_credits,omitempty"`
 	Freshness        *Freshness `protobuf:"bytes,5,opt,name=freshness,proto3" json:"freshness,omitempty"`
-	// Version of the rules. 0 means that an older node ignored the quantity.
+	// Version of the rules. Take no decision with a version below 3: its node is too old.
 	Rules         uint32 `protobuf:"varint,6,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -245,7 +244,7 @@ type AuthorizeRequest struct {
 	// As in GetRequest.
 	Current bool `protobuf:"varint,13,opt,name=current,proto3" json:"current,omitempty"`
 	// Accept a STALE yes up to this age. Any other STALE yes fails with unavailable, and
-	// the reason stale. Nodes before 0.9.0 ignore the field, and send each STALE yes.
+	// the reason stale. Nodes of 0.8.0 ignore the field, and send each STALE yes.
 	//
 	// REST: `acceptStale=5m`
 	AcceptStale   *durationpb.Duration `protobuf:"bytes,14,opt,name=accept_stale,json=acceptStale,proto3" json:"accept_stale,omitempty"`

@@ -169,7 +169,7 @@ type Freshness struct {
 	// Epoch of that node's ring, or 0 without a ring.
 	Epoch uint64 `protobuf:"fixed64,8,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The answer is current, as in GetRequest. If you asked for that and get false, the
-	// node is older. Ask again with a max_age of 0 s.
+	// node is too old, and the answer does not count.
 	Current       bool `protobuf:"varint,9,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -183,8 +183,8 @@ type SessionRead struct {
 	//
 	// The node chooses when to send them. They count as part of this read.
 	AllInputs bool `protobuf:"varint,6,opt,name=all_inputs,json=allInputs,proto3" json:"all_inputs,omitempty"`
-	// Lets the node decide, in place of reading `item`. It needs `takes_questions` in the
-	// pong, and `tenant` replaces the question's own.
+	// Lets the node decide, in place of reading `item`. `tenant` replaces the question's
+	// own.
 	//
 	// Use it if the inputs from this session are not FRESH. Behind a load balancer, a
 	// separate call could reach a replica that does not have them.
@@ -1008,10 +1008,10 @@ type SessionPong struct {
 	// version, and each input is FRESH and either usable or not_found. Otherwise it calls
 	// EntitlementService.
 	//
-	// Version 1 reads `status` and `roles` of `user-status`, `permissions` of `role`,
-	// `cost` of `credit-config`, and `availableCredits` of `credit-balance`. Version 2
-	// adds quantities and `options`, and a cost of 0 needs no balance. A node with
-	// version 4 says 2 here, because clients from version 2 on may decide. See `rules` in
+	// Version 2 reads `status` and `roles` of `user-status`, `permissions` of `role`,
+	// `cost` of `credit-config`, and `availableCredits` of `credit-balance`. It has
+	// quantities and `options`, and a cost of 0 needs no balance. A node with version 3
+	// or 4 says 2 here, because clients from version 2 on may decide. See `rules` in
 	// SessionRequest.
 	Rules uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	// All of `kinds.active_statuses`. Letter case does not matter.
@@ -1020,13 +1020,13 @@ type SessionPong struct {
 	// reads.
 	Draining bool   `protobuf:"varint,6,opt,name=draining,proto3" json:"draining,omitempty"`
 	Node     string `protobuf:"bytes,7,opt,name=node,proto3" json:"node,omitempty"`
-	// Absent if all have their default. Otherwise, take no decision from a node with
-	// rules below version 2.
+	// Absent if all have their default.
 	Options *DecisionOptions `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"`
 	// The client lets a node decide each no of its own again, and each batch without any
 	// yes.
 	ConfirmNo bool `protobuf:"varint,9,opt,name=confirm_no,json=confirmNo,proto3" json:"confirm_no,omitempty"`
-	// The node answers a `question` in SessionRead. Nodes before 0.7.0 do not.
+	// The node answers a `question` in SessionRead. If false, the node is too old: end
+	// the session.
 	TakesQuestions bool `protobuf:"varint,10,opt,name=takes_questions,json=takesQuestions,proto3" json:"takes_questions,omitempty"`
 	// The node follows a database, and has no proof from it. Prefer a node whose proofs
 	// have lasted clearly longer. If the database is down, all lose theirs within a

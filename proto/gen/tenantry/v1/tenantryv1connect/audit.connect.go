@@ -56,7 +56,7 @@ type AuditServiceClient interface {
 	// CompareEntry compares one entry on every owner, and returns at once.
 	CompareEntry(context.Context, *v1.CompareEntryRequest) (*v1.CompareEntryResponse, error)
 	// InvalidateKind marks the entries of a kind as old on every owner, including those
-	// for missing items. An owner without this service drops the tenant instead.
+	// for missing items.
 	InvalidateKind(context.Context, *v1.InvalidateKindRequest) (*v1.InvalidateKindResponse, error)
 }
 
@@ -152,7 +152,7 @@ type AuditServiceHandler interface {
 	// CompareEntry compares one entry on every owner, and returns at once.
 	CompareEntry(context.Context, *v1.CompareEntryRequest) (*v1.CompareEntryResponse, error)
 	// InvalidateKind marks the entries of a kind as old on every owner, including those
-	// for missing items. An owner without this service drops the tenant instead.
+	// for missing items.
 	InvalidateKind(context.Context, *v1.InvalidateKindRequest) (*v1.InvalidateKindResponse, error)
 }
 

@@ -55,9 +55,9 @@ type SessionServiceClient interface {
 	//   - `resource_exhausted`: a request exceeds 1 MiB, 1,000 reads, or 1,000 releases.
 	//   - `deadline_exceeded`: no request came for 30 s. Reading no events for that long
 	//     also breaks the stream.
-	//   - `unimplemented`, or HTTP 404 or 505: the node is older, or the path has no
-	//     HTTP/2. Use CacheService without copies. Do the same if the first pong does not
-	//     come, as behind a buffering proxy.
+	//   - `unimplemented`, or HTTP 404 or 505: the path has no HTTP/2. Use CacheService
+	//     without copies. Do the same if the first pong does not come, as behind a
+	//     buffering proxy.
 	Session(context.Context) (*connect.BidiStreamForClientSimple[v1.SessionRequest, v1.SessionResponse], error)
 }
 
@@ -109,9 +109,9 @@ type SessionServiceHandler interface {
 	//   - `resource_exhausted`: a request exceeds 1 MiB, 1,000 reads, or 1,000 releases.
 	//   - `deadline_exceeded`: no request came for 30 s. Reading no events for that long
 	//     also breaks the stream.
-	//   - `unimplemented`, or HTTP 404 or 505: the node is older, or the path has no
-	//     HTTP/2. Use CacheService without copies. Do the same if the first pong does not
-	//     come, as behind a buffering proxy.
+	//   - `unimplemented`, or HTTP 404 or 505: the path has no HTTP/2. Use CacheService
+	//     without copies. Do the same if the first pong does not come, as behind a
+	//     buffering proxy.
 	Session(context.Context, *connect.BidiStream[v1.SessionRequest, v1.SessionResponse]) error
 }
 

@@ -218,7 +218,7 @@ export const BatchGetErrorSchema: GenMessage<BatchGetError> = /*@__PURE__*/
 
 /**
  * Knowledge comes with the code "unavailable", and says which answer of another node
- * may replace the error. Without it, as from nodes before 0.7.0, take only a FRESH one.
+ * may replace the error. Without it, take only a FRESH one.
  *
  * @generated from message tenantry.v1.Knowledge
  */
@@ -234,7 +234,7 @@ export type Knowledge = Message<"tenantry.v1.Knowledge"> & {
 
   /**
    * The node has known of that change for at least this long. Another node that still
-   * heard events after that has not missed it. Nodes before 0.8.0 do not set it.
+   * heard events after that has not missed it.
    *
    * @generated from field: google.protobuf.Duration age = 2;
    */

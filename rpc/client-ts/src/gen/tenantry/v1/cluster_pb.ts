@@ -107,9 +107,7 @@ export type RingMember = Message<"tenantry.v1.RingMember"> & {
   /**
    * New at each start. Another cluster may reuse the address and the name, so take a
    * response from `rpc_address` only if its header `Tenantry-Process` has this value.
-   *
-   * Empty for a member before 0.5.0, which sends no such header. Absent if the ring
-   * comes from such a node. In both cases, match the name in SessionPong.
+   * If it is empty, take no response from there.
    *
    * @generated from field: optional string process_id = 4;
    */

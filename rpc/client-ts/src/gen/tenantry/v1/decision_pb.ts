@@ -99,8 +99,7 @@ export type AuthorizeManyResponse = Message<"tenantry.v1.AuthorizeManyResponse">
   freshness?: Freshness | undefined;
 
   /**
-   * As in AuthorizeResponse. Nodes before 0.7.0 send 0, and do not recheck a batch's
-   * denials under `decisions.confirm_no`.
+   * As in AuthorizeResponse.
    *
    * @generated from field: uint32 rules = 3;
    */

@@ -39,15 +39,14 @@ export type CheckCreditsRequest = Message<"tenantry.v1.CheckCreditsRequest"> & {
 
   /**
    * Multiplies the cost exactly. A decimal number above 0 with at most 64 digits, such
-   * as "0.5". Check `rules` in the response.
+   * as "0.5".
    *
    * @generated from field: optional string quantity = 4;
    */
   quantity?: string | undefined;
 
   /**
-   * If the cost is 0, read no balance, and leave available_credits empty. Release 0.5.0
-   * ignores it.
+   * If the cost is 0, read no balance, and leave available_credits empty.
    *
    * @generated from field: bool skip_balance_if_free = 5;
    */
@@ -125,7 +124,7 @@ export type CheckCreditsResponse = Message<"tenantry.v1.CheckCreditsResponse"> &
   freshness?: Freshness | undefined;
 
   /**
-   * Version of the rules. 0 means that an older node ignored the quantity.
+   * Version of the rules. Take no decision with a version below 3: its node is too old.
    *
    * @generated from field: uint32 rules = 6;
    */
@@ -196,7 +195,7 @@ export type AuthorizeRequest = Message<"tenantry.v1.AuthorizeRequest"> & {
 
   /**
    * Accept a STALE yes up to this age. Any other STALE yes fails with unavailable, and
-   * the reason stale. Nodes before 0.9.0 ignore the field, and send each STALE yes.
+   * the reason stale. Nodes of 0.8.0 ignore the field, and send each STALE yes.
    *
    * REST: `acceptStale=5m`
    *

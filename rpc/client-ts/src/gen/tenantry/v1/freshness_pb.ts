@@ -82,7 +82,7 @@ export type Freshness = Message<"tenantry.v1.Freshness"> & {
 
   /**
    * The answer is current, as in GetRequest. If you asked for that and get false, the
-   * node is older. Ask again with a max_age of 0 s.
+   * node is too old, and the answer does not count.
    *
    * @generated from field: bool current = 9;
    */

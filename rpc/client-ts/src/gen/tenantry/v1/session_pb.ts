@@ -125,8 +125,8 @@ export type SessionRead = Message<"tenantry.v1.SessionRead"> & {
   allInputs: boolean;
 
   /**
-   * Lets the node decide, in place of reading `item`. It needs `takes_questions` in the
-   * pong, and `tenant` replaces the question's own.
+   * Lets the node decide, in place of reading `item`. `tenant` replaces the question's
+   * own.
    *
    * Use it if the inputs from this session are not FRESH. Behind a load balancer, a
    * separate call could reach a replica that does not have them.
@@ -534,10 +534,10 @@ export type SessionPong = Message<"tenantry.v1.SessionPong"> & {
    * version, and each input is FRESH and either usable or not_found. Otherwise it calls
    * EntitlementService.
    *
-   * Version 1 reads `status` and `roles` of `user-status`, `permissions` of `role`,
-   * `cost` of `credit-config`, and `availableCredits` of `credit-balance`. Version 2
-   * adds quantities and `options`, and a cost of 0 needs no balance. A node with
-   * version 4 says 2 here, because clients from version 2 on may decide. See `rules` in
+   * Version 2 reads `status` and `roles` of `user-status`, `permissions` of `role`,
+   * `cost` of `credit-config`, and `availableCredits` of `credit-balance`. It has
+   * quantities and `options`, and a cost of 0 needs no balance. A node with version 3
+   * or 4 says 2 here, because clients from version 2 on may decide. See `rules` in
    * SessionRequest.
    *
    * @generated from field: uint32 rules = 4;
@@ -565,8 +565,7 @@ export type SessionPong = Message<"tenantry.v1.SessionPong"> & {
   node: string;
 
   /**
-   * Absent if all have their default. Otherwise, take no decision from a node with
-   * rules below version 2.
+   * Absent if all have their default.
    *
    * @generated from field: tenantry.v1.DecisionOptions options = 8;
    */
@@ -581,7 +580,8 @@ export type SessionPong = Message<"tenantry.v1.SessionPong"> & {
   confirmNo: boolean;
 
   /**
-   * The node answers a `question` in SessionRead. Nodes before 0.7.0 do not.
+   * The node answers a `question` in SessionRead. If false, the node is too old: end
+   * the session.
    *
    * @generated from field: bool takes_questions = 10;
    */
@@ -710,9 +710,9 @@ export const SessionService: GenService<{
    *   - `resource_exhausted`: a request exceeds 1 MiB, 1,000 reads, or 1,000 releases.
    *   - `deadline_exceeded`: no request came for 30 s. Reading no events for that long
    *     also breaks the stream.
-   *   - `unimplemented`, or HTTP 404 or 505: the node is older, or the path has no
-   *     HTTP/2. Use CacheService without copies. Do the same if the first pong does not
-   *     come, as behind a buffering proxy.
+   *   - `unimplemented`, or HTTP 404 or 505: the path has no HTTP/2. Use CacheService
+   *     without copies. Do the same if the first pong does not come, as behind a
+   *     buffering proxy.
    *
    * @generated from rpc tenantry.v1.SessionService.Session
    */
