@@ -9,6 +9,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+	"github.com/tenantry/tenantry/cmd/internal/outboxtest"
 )
 
 // postgresFaults returns the faults that need PostgreSQL.
@@ -222,7 +223,7 @@ const formatUpgrade = "format-upgrade"
 
 // upgradeFormat upgrades from each older format. A lost change has the time to show after each.
 func upgradeFormat(ctx context.Context, i *injection) (func() error, error) {
-	for _, format := range []int{3, 2, 1} {
+	for format := outboxtest.NewestFormat; format >= 1; format-- {
 		if err := i.upgradeFrom(ctx, format); err != nil {
 			return nil, err
 		}

@@ -22,12 +22,6 @@ var (
 	schema string
 	//go:embed tables.yaml
 	tableKinds string
-	//go:embed format1.sql
-	format1 string
-	//go:embed format2.sql
-	format2 string
-	//go:embed format3.sql
-	format3 string
 )
 
 // RowsTopic is the topic on which nodes relay the changed rows of a tenant.
@@ -35,9 +29,6 @@ const RowsTopic = "~rows"
 
 // Schema returns the SQL for the tables, their owner app, and the nodes' role tenantry.
 func Schema(password string) string { return strings.ReplaceAll(schema, "PASSWORD", password) }
-
-// Migration returns the released migration of format 1, 2, or 3 for the kinds of [TableKindsFile].
-func Migration(format int) string { return []string{1: format1, 2: format2, 3: format3}[format] }
 
 // WithNullTenants changes a [TableKindsFile], so that the tenant of every eighth role is NULL in
 // its entry of tables. Only null_tenant then announces the changes of these roles.
@@ -47,7 +38,7 @@ func WithNullTenants(file string) string {
 }
 
 // TableKindsFile is like [KindsFile] for nodes that read the tables. Balances must be live.
-// Without ends, the kinds ignore the times of rows, as older nodes and format 1 require.
+// Without ends, the kinds ignore the times of rows, as format 1 requires.
 func TableKindsFile(kinds []history.Kind, ends bool) string {
 	file := withTimes(tableKinds, kinds)
 	if ends {
