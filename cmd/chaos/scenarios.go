@@ -354,8 +354,7 @@ func upgradeCommand() command {
 the new version, one by one, and then as the previous one. Exit status 1 for the reasons of "chaos
 move", except that reads may be slower. With --preset, also if the nodes read many lists again.
 
-The cluster must heal after each of the two steps. Under cluster.tls, a node of 0.7.0 or older can
-lose its calls to other nodes for good. That is excused for a previous node that shows this bug.
+The cluster must heal after each of the two steps.
 
 With --origin postgres, the new version migrates the outbox first, and the previous one last. No
 write may fail, and all nodes must rely on their proofs again after each step.`,
@@ -363,7 +362,7 @@ write may fail, and all nodes must rely on their proofs again after each step.`,
 		flags:   "previous preset changed decisions libraries origin postgres-bin pgbouncer current",
 		nodes:   []int{3}, tenants: []int{300},
 		settings: func(s *engine.Settings) {
-			s.Decisions, s.Current, s.LiveBalances, s.Older = 50, 10, true, true
+			s.Decisions, s.Current, s.LiveBalances = 50, 10, true
 			s.MeetsPrevious = true
 			s.HotDecisions = hotDecisions
 		},

@@ -77,7 +77,7 @@ func (a *application) idleStatements() (costs map[string]statementCost) {
 
 func TestGuestIdles(t *testing.T) {
 	t.Parallel()
-	const maxBytes = 118 // half of the 237 of release 0.3.0
+	const maxBytes = 118
 	a := migratedApplication(t)
 	proxy := a.serveThroughProxy("")
 	const nextID = "select pg_snapshot_xmax(pg_current_snapshot())"

@@ -72,9 +72,9 @@ If the previous manifest had the field, its removal would reset the number to 1.
 repeats the current number, until Helm applies on the server and the autoscaler owns the field.
 
 So a revision may have a number ("helm get manifest --revision N") if the release began without
-autoscaling, or with the chart 0.1.0. Helm 3 carries the field into later upgrades. A rollback to
-such a revision restores its number, for which Helm 4 may need --force-conflicts. A
-rollback from it to a revision without a number leaves one node until the autoscaler acts. */}}
+autoscaling. Helm 3 carries the field into later upgrades. A rollback to such a revision restores
+its number, for which Helm 4 may need --force-conflicts. A rollback from it to a revision without a
+number leaves one node until the autoscaler acts. */}}
 {{- define "tenantry.replicas" -}}
 {{- $name := include "tenantry.name" . }}
 {{- if not .Values.autoscaling.enabled }}
@@ -82,10 +82,6 @@ rollback from it to a revision without a number leaves one node until the autosc
 {{- else }}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $setBy := dig "annotations" "tenantry/replicas-set-by" "" .metadata }}
-{{- /* Charts without the annotation left the field out only in the first revision. */}}
-{{- if and (not $setBy) (eq $.Release.Revision 2) (lookup "autoscaling/v2" "HorizontalPodAutoscaler" $.Release.Namespace $name) }}
-{{- $setBy = "autoscaler" }}
-{{- end }}
 {{- $applied := false }}
 {{- $scaled := false }}
 {{- range .metadata.managedFields }}

@@ -37,7 +37,7 @@ func (r *Run) missedCurrent(res *Report) (missed []string) {
 		}
 	}
 	if r.Current > 0 {
-		require("current answer", res.Current, workload.CurrentProtocols(r.Older)...)
+		require("current answer", res.Current, workload.CurrentProtocols()...)
 	}
 	if r.ConfirmNo {
 		require("confirmed no", res.Confirmed, history.Connect, history.GRPC)

@@ -105,8 +105,6 @@ type Load struct {
 	Changed []string
 	// Paged gives the lists of all tenants two pages.
 	Paged bool
-	// Older means that nodes may lack the options of decisions.
-	Older bool
 	// MeetsPrevious means that nodes may run the previous release.
 	MeetsPrevious bool
 	// SlowOrigin is the part of the origin's answers, per thousand, that are slow.
@@ -148,22 +146,21 @@ type Run struct {
 	// Index is the index of this run among Count parallel ones.
 	Index, Count int
 
-	scenario       *Scenario
-	checker        *checker.Checker
-	checked        int // reads
-	broken         map[checker.Rule]int
-	violations     []*checker.Violation // the first ones
-	stalls         stalls
-	full           []period // in which the machine had no idle time, once the run has ended
-	metrics        metrics
-	samples        samples
-	cold           []string // nodes that had no hot tenant before the first step
-	previousHasBug bool     // see sharesTLSSettings
-	healings       []Healing
-	rows           []*Row
-	faults         []history.Fault // of the whole run, once it has ended
-	prometheus     *testbed.Prometheus
-	alerts         map[string]string // expressions by name
+	scenario   *Scenario
+	checker    *checker.Checker
+	checked    int // reads
+	broken     map[checker.Rule]int
+	violations []*checker.Violation // the first ones
+	stalls     stalls
+	full       []period // in which the machine had no idle time, once the run has ended
+	metrics    metrics
+	samples    samples
+	cold       []string // nodes that had no hot tenant before the first step
+	healings   []Healing
+	rows       []*Row
+	faults     []history.Fault // of the whole run, once it has ended
+	prometheus *testbed.Prometheus
+	alerts     map[string]string // expressions by name
 }
 
 // Execute runs a scenario and reports the result. An error means that the cluster did not work,
@@ -214,14 +211,8 @@ func (r *Run) start(ctx context.Context) (err error) {
 	if err := os.MkdirAll(r.Dir, 0o700); err != nil {
 		return err
 	}
-	if r.Previous != "" {
-		r.previousHasBug, err = sharesTLSSettings(ctx, r.Previous)
-		if err != nil {
-			return err
-		}
-	}
 	cfg := r.Config
-	cfg.Gateway = r.Current > 0 && !r.Older
+	cfg.Gateway = r.Current > 0
 	cfg.RESP = r.Copies > 0 || r.Decisions > 0 || r.hasHotTenants() || r.Current > 0
 	cfg.View = r.replacesView()
 	cfg.Binary = cmp.Or(r.Previous, r.Binary)
@@ -280,7 +271,8 @@ func (r *Run) execute(ctx context.Context) (err error) {
 		}
 	}
 	readers := r.readers(r.Reads)
-	readers.Copies, readers.Decisions, readers.Older = r.Copies, r.Decisions, r.Older
+	readers.Copies = r.Copies
+	readers.Decisions = r.Decisions
 	readers.MeetsPrevious = r.MeetsPrevious
 	readers.HotDecisions = r.HotDecisions
 	readers.HotReads = r.HotReads

@@ -5,9 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os/exec"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
@@ -23,9 +21,8 @@ type Healing struct {
 	// Load and EarlierLoad are requests to the origin per second; 0 if the run does not judge them.
 	Load        float64 `json:"load,omitempty"`
 	EarlierLoad float64 `json:"earlier_load,omitempty"`
-	// Broken are the troubles that have stayed. Excused ones come from a previous release's bug.
-	Broken  []string `json:"broken,omitempty"`
-	Excused []string `json:"excused,omitempty"`
+	// Broken are the troubles that have stayed.
+	Broken []string `json:"broken,omitempty"`
 }
 
 // awaitHealing returns when the cluster is healthy, or after Limits.Heal.
@@ -51,14 +48,9 @@ func (r *Run) awaitHealing(ctx context.Context, step string) {
 // judgeHealing judges the present state of a wait that began at a time.
 func (r *Run) judgeHealing(troubles []testbed.Trouble, begin history.Time) (h Healing) {
 	for _, t := range troubles {
-		text := t.Node.Name + " " + t.Text
-		if t.IsUnreachable && r.showsKnownBug(t.Node, troubles) {
-			h.Excused = append(h.Excused, text)
-		} else {
-			h.Broken = append(h.Broken, text)
-		}
+		h.Broken = append(h.Broken, t.Node+" "+t.Text)
 	}
-	if !r.judgesLoad() || len(h.Excused) > 0 { // such a node reads the origin instead
+	if !r.judgesLoad() {
 		return h
 	}
 
@@ -108,30 +100,6 @@ func lowestCalmLoad(loads []originLoad, faults []history.Fault,
 	return slices.Min(calm), true
 }
 
-// sharesTLSSettings reports whether a binary has this bug of 0.7.0 and older: under cluster.tls and
-// after its first stream, it negotiates HTTP/2 for calls, and speaks HTTP/1.1.
-func sharesTLSSettings(ctx context.Context, binary string) (bool, error) {
-	out, err := exec.CommandContext(ctx, binary, "version").Output()
-	if err != nil {
-		return false, fmt.Errorf("%s version: %w", binary, err)
-	}
-	_, release, isNamed := strings.Cut(string(out), "(release ") // since 0.7.0
-	return !isNamed || strings.HasPrefix(release, "0.7.0)"), nil
-}
-
-// showsKnownBug reports whether a node has the bug of [sharesTLSSettings], and its symptoms.
-func (r *Run) showsKnownBug(n *testbed.Node, troubles []testbed.Trouble) bool {
-	if !r.previousHasBug || r.Plaintext || !n.Runs(r.Previous) {
-		return false
-	}
-	return slices.ContainsFunc(troubles, func(t testbed.Trouble) bool {
-		// The server may close the connection before it has sent its first frame.
-		isSymptom := strings.Contains(t.Text, "malformed HTTP response") ||
-			strings.Contains(t.Text, "unexpected EOF")
-		return t.Node == n && isSymptom
-	})
-}
-
 func (h *Healing) print(out io.Writer) {
 	after := cmp.Or(h.After, "the faults")
 	if len(h.Broken) > 0 {
@@ -144,10 +112,6 @@ func (h *Healing) print(out io.Writer) {
 	fmt.Fprintf(out, "healed %.1f s after %s", h.Seconds, after)
 	if h.Load+h.EarlierLoad > 0 {
 		fmt.Fprintf(out, "; origin: %.0f requests a second, earlier %.0f", h.Load, h.EarlierLoad)
-	}
-	if len(h.Excused) > 0 {
-		fmt.Fprintf(out, "; excused: %d troubles of the previous release, such as: %.120s",
-			len(h.Excused), h.Excused[0])
 	}
 	fmt.Fprintln(out)
 }

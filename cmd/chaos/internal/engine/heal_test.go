@@ -47,47 +47,9 @@ func TestHealingJudgesTheLoad(t *testing.T) {
 	}
 }
 
-func TestOnlyAKnownBugOfThePreviousReleaseIsExcused(t *testing.T) {
-	const bug = "peer n3 is unreachable at https://n3: malformed HTTP response"
-	previous := &testbed.Node{Name: "n1"}
-	previous.Use("previous")
-	current := &testbed.Node{Name: "n2"}
-	current.Use("current")
-	for _, c := range []struct {
-		name     string
-		troubles []testbed.Trouble
-		broken   int
-	}{
-		{"the bug", []testbed.Trouble{
-			{Node: previous, Text: bug, IsUnreachable: true},
-			{Node: previous, Text: "cannot call n2", IsUnreachable: true},
-		}, 0},
-		{"the bug in a new node", []testbed.Trouble{{Node: current, Text: bug, IsUnreachable: true}}, 1},
-		{"another cause", []testbed.Trouble{
-			{Node: previous, Text: "cannot call n2", IsUnreachable: true},
-		}, 1},
-		{"another trouble too", []testbed.Trouble{
-			{Node: previous, Text: bug, IsUnreachable: true},
-			{Node: previous, Text: "is not ready"},
-		}, 1},
-	} {
-		r := newTestRun(Scenario{})
-		r.Previous = "previous"
-		if got := r.judgeHealing(c.troubles, 0).Excused; len(got) > 0 {
-			t.Errorf("%s: a release without the bug gets the excuses %q", c.name, got)
-		}
-		r.previousHasBug = true
-		if got := r.judgeHealing(c.troubles, 0).Broken; len(got) != c.broken {
-			t.Errorf("%s: got %q, want %d troubles", c.name, got, c.broken)
-		}
-	}
-}
-
 func TestRunNamesWhatStaysBroken(t *testing.T) {
 	r := newTestRun(Scenario{})
-	troubles := []testbed.Trouble{
-		{Node: &testbed.Node{Name: "n2"}, Text: "cannot call n1", IsUnreachable: true},
-	}
+	troubles := []testbed.Trouble{{Node: "n2", Text: "cannot call n1"}}
 	r.healings = append(r.healings, r.judgeHealing(troubles, 0))
 	res := newReport([]*Run{r})
 	if res.Passed() {

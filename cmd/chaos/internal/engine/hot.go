@@ -34,8 +34,7 @@ func (r *Run) awaitHotTenants(ctx context.Context) {
 	for len(cold) > 0 && testbed.Sleep(waiting, settleInterval) {
 		cold = slices.DeleteFunc(cold, func(n *testbed.Node) bool {
 			m, err := n.Metrics(waiting)
-			tenants, hasHotCache := m["tenantry_hot_tenants"] // older releases lack it
-			return err == nil && (tenants > 0 || !hasHotCache)
+			return err == nil && m["tenantry_hot_tenants"] > 0
 		})
 	}
 	for _, n := range cold {
@@ -69,7 +68,7 @@ func (r *Run) missedHot() (missed []string) {
 		}
 		require("decisions", r.samples.hotDecisions.sum, least)
 	}
-	if r.HotReads > 0 && r.Previous == "" { // an older release forwards all plain reads
+	if r.HotReads > 0 {
 		const least = 0.1 // most reads are for cold tenants
 		require(plainReads, r.samples.hotReads.sum, least)
 	}

@@ -47,7 +47,6 @@ func TestCopiesMustGiveAShareOfPlainReads(t *testing.T) {
 		{"none between frequent faults", briefQuiet, 0, false},
 		{"none with two nodes", func(s *Settings) { s.Nodes = 2 }, 0, true},
 		{"none with replicas", func(s *Settings) { s.Redis = testbed.NoRedis }, 0, true},
-		{"none in an upgrade", func(s *Settings) { s.Previous = "previous" }, 0, true},
 		{"none without hot reads", func(s *Settings) { s.HotReads = 0 }, 0, true},
 	} {
 		t.Run(c.name, func(t *testing.T) {

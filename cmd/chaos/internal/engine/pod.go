@@ -100,7 +100,7 @@ func (p *pod) listTroubles(w http.ResponseWriter, r *http.Request) {
 	}
 	texts := []string{}
 	for _, t := range p.Cluster.PodTroubles(r.Context(), pods) {
-		texts = append(texts, t.Node.Name+" "+t.Text)
+		texts = append(texts, t.Node+" "+t.Text)
 	}
 	_ = json.NewEncoder(w).Encode(texts)
 }

@@ -15,10 +15,7 @@ import (
 
 // Trouble is a sign that a running node has not recovered.
 type Trouble struct {
-	Node *Node
-	Text string
-	// IsUnreachable means that the node cannot call another one.
-	IsUnreachable bool
+	Node, Text string
 }
 
 // Troubles asks the running nodes. It returns nothing if all are ready, report nothing as degraded,
@@ -42,23 +39,23 @@ func troublesOf(ctx context.Context, client *http.Client, running []*Node, hasRi
 
 func (n *Node) troubles(ctx context.Context, client *http.Client, running []*Node,
 	hasRing bool) (all []Trouble) {
-	add := func(isUnreachable bool, format string, args ...any) {
-		all = append(all, Trouble{n, fmt.Sprintf(format, args...), isUnreachable})
+	add := func(format string, args ...any) {
+		all = append(all, Trouble{n.Name, fmt.Sprintf(format, args...)})
 	}
 	service := tenantryv1connect.NewClusterServiceClient(client, n.URL)
 	state, err := service.GetNode(ctx, &tenantryv1.GetNodeRequest{})
 	if err != nil {
-		add(false, "does not answer: %v", err)
+		add("does not answer: %v", err)
 		return all
 	}
 	if !state.GetReady() {
-		add(false, "is not ready: %s", strings.Join(state.GetReasons(), "; "))
+		add("is not ready: %s", strings.Join(state.GetReasons(), "; "))
 	}
 	for _, text := range state.GetDegraded() {
 		if strings.HasPrefix(text, "this node lacks CPU time") { // the machine or the load, and no fault
 			continue
 		}
-		add(strings.Contains(text, " is unreachable at "), "is degraded: %s", text)
+		add("is degraded: %s", text)
 	}
 	if !hasRing {
 		return all
@@ -66,7 +63,7 @@ func (n *Node) troubles(ctx context.Context, client *http.Client, running []*Nod
 
 	res, err := service.GetRing(ctx, &tenantryv1.GetRingRequest{})
 	if err != nil {
-		add(false, "shows no ring: %v", err)
+		add("shows no ring: %v", err)
 		return all
 	}
 	var got, want []string
@@ -79,18 +76,15 @@ func (n *Node) troubles(ctx context.Context, client *http.Client, running []*Nod
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		add(false, "has a ring of %v, want %v", got, want)
+		add("has a ring of %v, want %v", got, want)
 		return all
 	}
 
 	// The node's own probes take seconds to notice a failure. These calls take the path of reads.
 	for _, name := range want {
 		if _, err := service.GetNode(ctx, &tenantryv1.GetNodeRequest{Node: name}); err != nil {
-			add(true, "cannot call %s: %v", name, err)
+			add("cannot call %s: %v", name, err)
 		}
 	}
 	return all
 }
-
-// Runs reports whether the node has a binary as its program.
-func (n *Node) Runs(binary string) bool { return n.process.path == binary }

@@ -50,7 +50,7 @@ type Config struct {
 	// Linger is cluster.drain_linger; 0 means the default.
 	Linger time.Duration
 	// MaxLag is origin.max_lag, and Audits is telemetry.audit_per_second. Configurations leave out
-	// [DefaultMaxLag] and [DefaultAudits], because older nodes do not know these keys.
+	// [DefaultMaxLag] and [DefaultAudits].
 	MaxLag time.Duration
 	Audits int
 	// MaxOutage is origin.max_outage, and Grace is coherence.grace; 0 means the default.

@@ -14,14 +14,11 @@ import (
 // askersPerChange is the number of clients that ask about one change. Each protocol has that many.
 const askersPerChange = 3
 
-// CurrentProtocols returns the protocols of current requests, without the libraries. Older nodes
-// refuse the option, except in an RPC.
-func CurrentProtocols(older bool) []history.Protocol {
-	all := []history.Protocol{history.Connect, history.GRPC, history.Batch}
-	if older {
-		return all
+// CurrentProtocols returns the protocols of current requests, without the libraries.
+func CurrentProtocols() []history.Protocol {
+	return []history.Protocol{
+		history.Connect, history.GRPC, history.Batch, history.REST, history.GoRedis, history.Gateway,
 	}
-	return append(all, history.REST, history.GoRedis, history.Gateway)
 }
 
 // AskCurrent asks for current answers right after a percentage of the changes, until ctx ends. Such
@@ -41,7 +38,7 @@ func (r *Readers) AskCurrent(ctx context.Context, seed uint64, percent int, libr
 		wg.Go(func() { a.run(ctx, items) })
 	}
 	for range askersPerChange {
-		for _, protocol := range CurrentProtocols(r.Older) {
+		for _, protocol := range CurrentProtocols() {
 			start(protocol, nil)
 		}
 		for _, a := range libraries {
@@ -81,18 +78,8 @@ func (a *asker) run(ctx context.Context, items <-chan int) {
 				a.ask(ctx, node, entries[a.rand.IntN(len(entries))])
 			})
 		}
-		if a.Older && a.library == nil {
-			a.trustOnlyEchoes()
-		}
 		a.Log.Append(a.reads)
 		a.reads = a.reads[:0]
-	}
-}
-
-// trustOnlyEchoes turns the answers of nodes that have ignored the option into ordinary ones.
-func (a *asker) trustOnlyEchoes() {
-	for i, q := range a.reads {
-		a.reads[i].Current = q.SaysCurrent || !q.Answered()
 	}
 }
 

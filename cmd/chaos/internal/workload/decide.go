@@ -94,7 +94,7 @@ func (r *reader) newDecision(tenant, about string) (history.Read, *history.Decis
 	q := r.newRead(entry("user-status", user), false)
 	d := &history.Decision{
 		Role: entry("role", user), Cost: entry("credit-config", operation),
-		Balance: entry("credit-balance", user), SkipCredits: !r.Older && r.rand.IntN(5) == 0,
+		Balance: entry("credit-balance", user), SkipCredits: r.rand.IntN(5) == 0,
 	}
 	if r.protocol == history.Gateway { // its answers have no balance
 		d.SkipCredits = true
@@ -115,7 +115,7 @@ func (r *reader) newDecision(tenant, about string) (history.Read, *history.Decis
 // decide asks whether a user may perform an operation. See [reader.newDecision] for the key.
 func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant, key string) {
 	q, d, m := r.newDecision(tenant, key)
-	if !r.Older && !q.Current && r.rand.IntN(50) == 0 {
+	if !q.Current && r.rand.IntN(50) == 0 {
 		q.MaxAge, m.MaxAge = 0, durationpb.New(0)
 	}
 	ask := r.authorize
@@ -126,7 +126,7 @@ func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant, key st
 		ask = r.authorizeOverRedis
 	case r.protocol == history.REST, r.protocol == history.Gateway:
 		ask = r.authorizeOverHTTP
-	case r.protocol == history.Connect && kindsRoll, r.protocol == history.Batch && !r.Older:
+	case r.protocol == history.Connect && kindsRoll, r.protocol == history.Batch:
 		ask = r.authorizeMany
 	}
 	unanswered := q

@@ -49,9 +49,7 @@ type Readers struct {
 	Decisions, HotDecisions float64
 	// HotReads is the number of further requests per second for entries of those tenants.
 	HotReads float64
-	// Older leaves out the options that older nodes do not know.
-	Older bool
-	// MeetsPrevious leaves out those that the previous release rejects.
+	// MeetsPrevious leaves out the options that the previous release rejects.
 	MeetsPrevious bool
 	// Reconnects is for a Service, whose pods end without notice. After a failed decision, the caller
 	// opens a new connection. It repeats the call once if the connection had ended.
