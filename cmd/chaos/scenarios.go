@@ -44,7 +44,7 @@ func direct(s *engine.Settings) { s.Direct = s.Redis == testbed.Standalone }
 func commands() []command {
 	return []command{
 		chaosCommand(), soakCommand(), recoveryCommand(), wakeCommand(), e2eCommand(), moveCommand(),
-		upgradeCommand(), handoffCommand(), splitCommand(), scaleCommand(), secureCommand(),
+		upgradeCommand(), handoffCommand(), splitCommand(), secureCommand(),
 		alertsCommand(), neighborCommand(), librariesCommand(), fiftyCommand(), balancerCommand(),
 	}
 }
@@ -433,43 +433,6 @@ func halvesWork(_ *engine.Run, row *engine.Row) string {
 		return fmt.Sprintf("%.0f of %.0f reads failed, want 0 of 1000", v["failed"], v["reads"])
 	}
 	return ""
-}
-
-func scaleCommand() command {
-	return command{
-		name:  "scale",
-		short: "Measure the load of a node in clusters of several sizes",
-		long: `Runs clusters of several sizes under the same load. Measures messages, channels, CPU, and
-memory per node. Exit status 1 if an answer broke the promise.`,
-		example: "  chaos scale\n  chaos scale --nodes 1,3 --for 1m -o json",
-		flags:   "for",
-		nodes:   []int{1, 2, 4, 8}, tenants: []int{400},
-		settings: func(s *engine.Settings) {
-			s.For, s.TTL = 30*time.Second, 10*time.Minute
-			s.Writes, s.Readers = 200, 16
-		},
-		Scenario: engine.Scenario{
-			Warm: true,
-			Steps: func(r *engine.Run) []engine.Step {
-				return []engine.Step{engine.Wait("", 5*time.Second), engine.Wait("per node", r.For)}
-			},
-			Derive: perNode,
-			Columns: "nodes, events/s, messages/s, share, expected share, channels, active tenants, " +
-				"CPU, resident MB, reads, failed",
-		},
-	}
-}
-
-// perNode divides the sums of all nodes by their number.
-func perNode(r *engine.Run, _, row *engine.Row) {
-	const replicas = 2 // the default of ring.replicas
-	v, nodes := row.Values, float64(r.Nodes)
-	for _, name := range []string{"messages", "channels", "active tenants", "CPU s", "resident MB"} {
-		v[name] /= nodes
-	}
-	v["events/s"], v["messages/s"] = v["events"]/v["measured s"], v["messages"]/v["measured s"]
-	v["share"], v["expected share"] = v["messages"]/v["events"], min(1, replicas/nodes)
-	v["CPU"] = v["CPU s"] / v["measured s"]
 }
 
 func secureCommand() command {

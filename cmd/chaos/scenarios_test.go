@@ -151,25 +151,6 @@ func TestHandoffRates(t *testing.T) {
 	}
 }
 
-func TestScalePrintsEachColumn(t *testing.T) {
-	c, r := scaleCommand(), &engine.Run{}
-	r.Nodes = 4
-	row := &engine.Row{Values: map[string]float64{
-		"measured s": 10, "nodes": 4, "events": 1000, "messages": 2400, "channels": 80,
-		"active tenants": 8, "CPU s": 8, "resident MB": 400, "reads": 7, "failed": 1,
-	}}
-	c.Derive(r, nil, row)
-	var out strings.Builder
-	report := engine.Report{Rows: []*engine.Row{row}}
-	if err := report.Print(&out, c.Columns, 0); err != nil {
-		t.Fatal(err)
-	}
-	const want = "4 100 60 0.60 0.50 20 2 0.20 100 7 1"
-	if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, want) {
-		t.Errorf("the table lacks the row %q:\n%s", want, &out)
-	}
-}
-
 // Wrong arguments fail before anything starts.
 func TestWrongArguments(t *testing.T) {
 	for args, want := range map[string]string{

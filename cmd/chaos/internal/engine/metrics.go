@@ -70,8 +70,6 @@ func shownMetrics() map[string]shown {
 		"tenantry_active_tenants":             {"active tenants", 1},
 		"tenantry_entries":                    {"entries", 1},
 		"tenantry_bytes":                      {"charged MB", 1e-6},
-		"tenantry_subscribed_channels":        {"channels", 1},
-		"tenantry_bus_messages_total":         {"messages", 1},
 		"tenantry_audit_checked_total":        {"audited", 1},
 		"tenantry_audit_lagging_total":        {"lagging", 1},
 		"tenantry_audit_stale_total":          {"disagreed", 1},
