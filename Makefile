@@ -149,8 +149,7 @@ full-size: ## Run all tests with full sizes, also for chaos
 race: ## Run the short tests under the race detector (PART=core leaves out cmd; needs a C compiler)
 	@bash .ci/prepare-tests $(C_COMPILER)
 ifeq ($(PART),core)
-	@bash .ci/race $(TEST_TIMEOUT) $(filter-out ./cmd/%,$(PACKAGES)) \
-	  ./cmd/tenantry/internal/node/nodetest
+	@bash .ci/race $(TEST_TIMEOUT) $(filter-out ./cmd/%,$(PACKAGES)) ./cmd/internal/nodetest
 else
 	@bash .ci/race $(TEST_TIMEOUT) \
 	  $$(go list $(PACKAGES) ./cmd/chaos/... ./cmd/internal/... | grep -v '/node$$')

@@ -13,9 +13,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 

@@ -20,8 +20,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/subscriber/redistest"

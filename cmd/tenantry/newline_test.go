@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // The chart's test runs "tenantry members". Its token comes from a Secret that holds the output of

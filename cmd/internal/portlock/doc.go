@@ -2,5 +2,6 @@
 // port. A port looks free while its server is down, so trying to listen is not enough.
 //
 // A lock is an abstract socket, which ends with its process. Package redistest cannot import this
-// package, and takes the same locks by their name. Outside of Linux, there are no locks.
+// package, and takes the same locks by their name. Outside of Linux, a lock holds only within
+// its process.
 package portlock

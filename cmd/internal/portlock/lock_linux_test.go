@@ -8,13 +8,13 @@ import (
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
-func TestLockRespectsRedistest(t *testing.T) {
+func TestReserveRespectsRedistest(t *testing.T) {
 	port, err := strconv.Atoi(redistest.FreePort(t))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if unlock, err := portlock.Lock(port); err == nil {
-		unlock()
+	if _, release, err := portlock.Reserve(port, 1); err == nil {
+		release()
 		t.Errorf("locked port %d, which redistest has reserved", port)
 	}
 }

@@ -13,8 +13,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -153,21 +151,13 @@ func create(bin string, settings []string, fill func(*Server) error) (_ *Server,
 // the demo use lower ones.
 func (s *Server) choosePort() error {
 	const first, count = 31500, 1250
-	start := rand.IntN(count)
-	for i := range count {
-		port := first + (start+i)%count
-		release, err := portlock.Lock(port)
-		if err != nil {
-			continue
-		}
-		l, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port))
-		if err == nil {
-			s.Port, s.releases = port, append(s.releases, release)
-			return l.Close()
-		}
-		release()
+	port, release, err := portlock.Reserve(first, count)
+	if err != nil {
+		return err
 	}
-	return errors.New("no port is free")
+	s.Port = port
+	s.releases = append(s.releases, release)
+	return nil
 }
 
 // Program returns the path of a program of this server's version, such as psql.

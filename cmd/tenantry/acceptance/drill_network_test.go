@@ -7,7 +7,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/gatewaytest"
 )
 
 // This file has the ways from the applications to the nodes, and from those to the database.
@@ -78,7 +79,7 @@ func (p *production) startNginx() string {
 		"listen 443", "listen "+address, "grpc://", "grpcs://",
 		"tenantry.pem", p.path("node.pem"), "tenantry.key", p.path("node.key"),
 	).Replace(nodetest.ManualBlock(p.t, "libraries.md", "```nginx"))
-	nodetest.SpawnNginx(p.t, block)
+	gatewaytest.SpawnNginx(p.t, block)
 	nodetest.Until(p.t, "nginx listens", func() bool {
 		conn, err := net.Dial("tcp", address)
 		return err == nil && conn.Close() == nil

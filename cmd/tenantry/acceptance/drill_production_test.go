@@ -16,9 +16,9 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/rpc/server/tlstest"
 	"github.com/tenantry/tenantry/subscriber/redistest"

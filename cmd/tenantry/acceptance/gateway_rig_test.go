@@ -11,15 +11,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/gatewaytest"
 )
 
 // guardedApp sends the requests of the tests.
-type guardedApp struct{ *nodetest.GuardedApp }
+type guardedApp struct{ *gatewaytest.GuardedApp }
 
 func startGuardedApp(t *testing.T, proxy string, changes ...string) *guardedApp {
 	t.Helper()
-	return &guardedApp{nodetest.StartGuardedApp(t, proxy, changes...)}
+	return &guardedApp{gatewaytest.StartGuardedApp(t, proxy, changes...)}
 }
 
 // withoutHost is the version of HTTP/1 in which a request needs no Host header.

@@ -12,8 +12,9 @@ import (
 
 	"golang.org/x/net/websocket"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/gatewaytest"
 )
 
 // TestProxies runs the configurations of docs/gateway.md in the proxies that PROXIES names.
@@ -46,7 +47,7 @@ func TestProxies(t *testing.T) {
 	t.Run("strangers", checkStrangers)
 }
 
-const page = nodetest.PageOrigin
+const page = gatewaytest.PageOrigin
 
 // The request of the page's second route, and its answer for user-1.
 const (
@@ -266,7 +267,7 @@ gateway: {proxy: envoy, tenant_from: {wildcard: t}, membership: data, user_heade
   routes: [{route: "/{t}", operation: crm.leads.create}]}`}.StartCluster(t, 3)
 	askAll := func(want, tenant, user string) {
 		for _, n := range nodes {
-			(&guardedApp{&nodetest.GuardedApp{TB: t}}).expect(strings.TrimPrefix(n.URL, "http://"), want,
+			(&guardedApp{&gatewaytest.GuardedApp{TB: t}}).expect(strings.TrimPrefix(n.URL, "http://"), want,
 				"GET /v1/gateway/"+tenant, "X-User: "+user)
 		}
 	}
@@ -328,7 +329,7 @@ func checkReportOnly(t *testing.T, name string) {
 }
 
 func checkLargeAPI(t *testing.T) {
-	routes, requests := nodetest.LargeAPI()
+	routes, requests := gatewaytest.LargeAPI()
 	g := startGuardedApp(t, "nginx", "routes:\n", "routes:\n"+routes)
 	proxy, user := g.StartProxy(g.Node.URL), g.Login("123", "user-1")
 	for _, line := range requests {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 

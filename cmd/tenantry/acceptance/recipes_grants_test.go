@@ -7,12 +7,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/gatewaytest"
 )
 
 // A manager is removed, and invites in the very next request.
 func TestRecipeSeatsDenyARemovedManager(t *testing.T) {
-	keys, sign := nodetest.NewIssuer(t)
+	keys, sign := gatewaytest.NewIssuer(t)
 	gateway := strings.Replace("gateway:\n"+nodetest.ManualBlock(t, "gateway.md", "gateway:"),
 		"https://login.example.com/.well-known/jwks.json", keys, 1)
 	r := startEditedRecipe(t, strings.NewReplacer("\nkinds:", "\n"+gateway+"kinds:"), "seats.sql")

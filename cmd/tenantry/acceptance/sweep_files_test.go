@@ -8,8 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/gatewaytest"
 )
 
 // TestSweep runs the sweeps side by side. Each has its own Redis and origin, because a node with
@@ -202,7 +203,7 @@ kinds: {file: kinds.yaml}
 
 // onSampleService returns the sweep of a file with the manual's issuer, and the issuer's logins.
 func onSampleService(t *testing.T, file string) (_ sweep, login func(map[string]any) probe) {
-	keys, sign := nodetest.NewIssuer(t)
+	keys, sign := gatewaytest.NewIssuer(t)
 	file = regexp.MustCompile(`jwks: \S+`).ReplaceAllLiteralString(file, "jwks: "+keys)
 	s := sweep{
 		files:  map[string]string{"tenantry.yaml": file},

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 

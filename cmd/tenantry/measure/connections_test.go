@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // TestManyConnections opens 10,000 idle connections to a node, and 1,000 that send their headers

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // The crowd is the load under which Tenantry is compared with other products: uniformly random

@@ -15,9 +15,9 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"

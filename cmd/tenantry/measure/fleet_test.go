@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )

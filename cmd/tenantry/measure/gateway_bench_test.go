@@ -8,14 +8,15 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
+	"github.com/tenantry/tenantry/cmd/tenantry/internal/gatewaytest"
 )
 
 // BenchmarkGateway compares requests through nginx with those whose auth_request goes to a handler
 // that does nothing.
 func BenchmarkGateway(b *testing.B) {
-	routes, requests := nodetest.LargeAPI()
-	g := nodetest.StartGuardedApp(b, "nginx", "routes:\n", "routes:\n"+routes)
+	routes, requests := gatewaytest.LargeAPI()
+	g := gatewaytest.StartGuardedApp(b, "nginx", "routes:\n", "routes:\n"+routes)
 	_, token, _ := strings.Cut(g.Login("123", "user-1"), ": ")
 	client := newCaller(b, "").client
 	through := func(gateway *nodetest.Process) side {

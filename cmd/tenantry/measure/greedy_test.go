@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // TestGreedyClients attacks a node that may open only 512 files. Another client on the same host

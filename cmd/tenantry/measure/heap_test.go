@@ -17,10 +17,10 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 

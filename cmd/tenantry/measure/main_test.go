@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 func TestMain(m *testing.M) {

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/bench"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // meanStay is the mean time after which a node ends the connection of a busy caller.

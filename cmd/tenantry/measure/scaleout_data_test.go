@@ -14,7 +14,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // This file has the data of BenchmarkScaleOut, and its two origins. Tenants and users are numbers.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 )
 
 // BenchmarkServers compares a node with other servers that decide for the crowd, by the CPU time
@@ -53,7 +53,7 @@ func BenchmarkServers(b *testing.B) {
 		}
 		(&duel{callers: 16, calls: testsize.Choose(1000, 10_000)}).compare(b, entrants)
 		for name, server := range servers {
-			b.ReportMetric(server.Status("VmRSS:"), name+"-busy-MiB")
+			b.ReportMetric(server.Status("VmRSS"), name+"-busy-MiB")
 		}
 	})
 }
@@ -65,7 +65,7 @@ const (
 )
 
 func reportResident(b *testing.B, unit string, ours, yardstick *nodetest.Process) {
-	o, y := ours.Status("VmRSS:"), yardstick.Status("VmRSS:")
+	o, y := ours.Status("VmRSS"), yardstick.Status("VmRSS")
 	reportPair(b, unit, o, y, o/y)
 }
 

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/sizing"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/subscriber/redistest"

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/subscriber/redistest"

@@ -20,12 +20,12 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/bench"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/load"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/node/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/subscriber"

@@ -20,6 +20,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/library"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
@@ -201,7 +202,7 @@ func (r *Run) reloadSecrets(change func(*testbed.Secrets)) error {
 // ageCertificate gives the nodes a certificate with little time left.
 func ageCertificate(ctx context.Context, r *Run, left time.Duration) error {
 	before := r.Cluster.Secrets.Node
-	old := testbed.IssueNode(r.Cluster.Secrets.Authorities[0], left)
+	old := nodetest.IssueCertificate(r.Cluster.Secrets.Authorities[0], time.Now().Add(left))
 	if err := r.reloadSecrets(func(s *testbed.Secrets) { s.Node = old }); err != nil {
 		return err
 	}
@@ -224,7 +225,7 @@ func ageCertificate(ctx context.Context, r *Run, left time.Duration) error {
 // useExpiredToken calls a node with an expired token, more often than all other clients do.
 func useExpiredToken(ctx context.Context, r *Run) error {
 	expired := r.Cluster.Secrets.Identity()
-	expired.Token = testbed.NewSecret()
+	expired.Token = nodetest.NewSecret()
 	if err := r.reloadSecrets(func(s *testbed.Secrets) { s.Expired = expired.Token }); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/server/tlstest"
@@ -36,7 +37,7 @@ func Secure() []Step {
 		{Name: "use authority", Do: renewCertificates},
 		{Name: "remove authority", Do: removeAuthority},
 		{Name: "add gossip key", Do: changeKeys(func(old []string) []string {
-			return []string{old[0], testbed.NewSecret()}
+			return []string{old[0], nodetest.NewSecret()}
 		})},
 		{Name: "use gossip key", Do: changeKeys(func(old []string) []string {
 			return []string{old[1], old[0]}
@@ -171,7 +172,7 @@ func renewCertificates(ctx context.Context, r *Run, row *Row) error {
 	client := s.Identity()
 	client.Certificate = authority.Issue("client").Load()
 	s.SetIdentity(client)
-	files := testbed.IssueNode(authority, testbed.CertificateTTL)
+	files := nodetest.IssueCertificate(authority, time.Now().Add(nodetest.CertificateTTL))
 	node := testbed.Identity{Certificate: files.Load()}
 	return r.changeSecrets(ctx, row, func(s *testbed.Secrets) { s.Node = files },
 		func(n *testbed.Node) bool {
@@ -245,7 +246,7 @@ func changeKeys(change func(old []string) []string) func(context.Context, *Run, 
 // addToken adds a token, which the clients use from then on.
 func addToken(ctx context.Context, r *Run, row *Row) error {
 	client := r.Cluster.Secrets.Identity()
-	client.Token = testbed.NewSecret()
+	client.Token = nodetest.NewSecret()
 	err := r.changeSecrets(ctx, row,
 		func(s *testbed.Secrets) { s.Tokens = append(s.Tokens, client.Token) },
 		func(n *testbed.Node) bool { return r.tryReadAs(ctx, client, n) == authorized })

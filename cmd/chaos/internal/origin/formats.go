@@ -9,9 +9,9 @@ import (
 )
 
 // A migration names the tables and queries of its kinds. These files have the lines in which the
-// releases' output for tables.yaml differs from that in [outboxtest]. If a query or a table changes,
-// build the release with .ci/build-previous. Give it the role tenantry, and any durations for the
-// placeholders. For format 1, leave out the times of rows. Then run:
+// releases' output for tables.yaml differs from that in [outboxtest]. If a query or a table
+// changes, build the release with .ci/build-previous. Give it the role tenantry, and any durations
+// for the placeholders. For format 1, leave out the times of rows. Then run:
 //
 //	tenantry postgres migration | diff -n cmd/internal/outboxtest/format4.sql - > format4.diff
 //

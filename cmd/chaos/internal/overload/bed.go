@@ -14,6 +14,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // Config describes a bed.
@@ -111,16 +112,11 @@ func (b *Bed) Warm(ctx context.Context) error {
 func (b *Bed) PeakMemory() (float64, error) {
 	var most float64
 	for _, node := range b.Running() {
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", node.PID()))
+		peak, err := nodetest.MemoryOf(node.PID(), "VmHWM")
 		if err != nil {
-			return 0, err
+			return 0, fmt.Errorf("%s: %w", node.Name, err)
 		}
-		_, rest, _ := strings.Cut(string(status), "VmHWM:")
-		var kB float64
-		if _, err := fmt.Sscan(rest, &kB); err != nil {
-			return 0, fmt.Errorf("%s has ended", node.Name)
-		}
-		most = max(most, kB/1024)
+		most = max(most, peak)
 	}
 	return most, nil
 }

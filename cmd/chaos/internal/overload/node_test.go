@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -19,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // TestNodeRecoversUnderLoad is the short form of "make overload". It needs no CPU quota, because
@@ -73,8 +73,13 @@ func startSlowNode(t *testing.T) *Bed {
 	t.Helper()
 	dir := t.TempDir()
 	certificate, file := writeSlowCertificate(t, dir)
+	const withRace = false // the rate of the test is for a node at full speed
+	binary, err := nodetest.Build(dir, withRace)
+	if err != nil {
+		t.Fatal(err)
+	}
 	bed, err := Start(t.Context(), Config{Tenants: 2, Items: 2, Config: testbed.Config{
-		Binary: buildNode(t, dir), Dir: dir, Nodes: 1, Direct: true,
+		Binary: binary, Dir: dir, Nodes: 1, Direct: true,
 		Redis: testbed.Standalone, RedisServer: "redis-server",
 		Heartbeat: time.Second, ProofTTL: 3 * time.Second, Bound: 4 * time.Second,
 		MaxLag:      testbed.DefaultMaxLag,
@@ -99,7 +104,7 @@ func writeSlowCertificate(t *testing.T, dir string) (_ *x509.Certificate, file s
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().Add(testbed.CertificateTTL),
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().Add(nodetest.CertificateTTL),
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
@@ -117,30 +122,4 @@ func writeSlowCertificate(t *testing.T, dir string) (_ *x509.Certificate, file s
 		t.Fatal(err)
 	}
 	return certificate, file
-}
-
-// buildNode returns NODE_BINARY, or builds the command tenantry.
-func buildNode(t *testing.T, dir string) string {
-	t.Helper()
-	if path := os.Getenv("NODE_BINARY"); path != "" {
-		return path
-	}
-	runGo := func(args ...string) string {
-		cmd := exec.CommandContext(t.Context(), "go", args...)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Fatalf("go %s: %v\n%s", args[0], err, out)
-		}
-		return string(out)
-	}
-	const command = "github.com/tenantry/tenantry/cmd/tenantry"
-	path := filepath.Join(dir, "tenantry")
-	runGo("build", "-buildvcs=false", "-o", path, command)
-	// "go test" reuses a result until a file changes that the test has looked at.
-	const ownFolders = "{{with .Module}}{{if .Main}}{{$.Dir}}{{end}}{{end}}"
-	for folder := range strings.Lines(runGo("list", "-deps", "-f", ownFolders, command)) {
-		_, _ = os.ReadDir(strings.TrimSpace(folder))
-	}
-	return path
 }

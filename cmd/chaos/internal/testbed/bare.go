@@ -3,7 +3,6 @@ package testbed
 import (
 	"context"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"strings"
@@ -20,20 +19,16 @@ const BareNamespace = "bare"
 
 // StartBare starts a process with a bare server. It returns the host and port.
 func (c *Cluster) StartBare(ctx context.Context) (addr string, err error) {
-	p := &c.bare
-	if p.path, err = os.Executable(); err != nil {
-		return "", err
-	}
-	port, err := c.ports.reserve()
+	self, err := os.Executable()
 	if err != nil {
 		return "", err
 	}
-	addr = net.JoinHostPort("127.0.0.1", port)
-	p.dir, p.log, p.args = c.cfg.Dir, "bare.log", []string{BareCommand, addr, c.redis.at}
-	if err := p.start(); err != nil {
+	addr, err = c.ports.Reserve()
+	if err != nil {
 		return "", err
 	}
-	return addr, awaitListener(ctx, addr)
+	c.prepare(&c.bare, "bare", self, BareCommand, addr, c.redis.at)
+	return addr, serve(ctx, &c.bare, addr)
 }
 
 // ServeBare serves with net/http alone: 2 MB for paths with "history", 1 MB for paths with

@@ -222,7 +222,7 @@ func (b *Bus) AwaitTakeover(ctx context.Context, replicas []*Server) error {
 	defer cancel()
 	for !slices.ContainsFunc(replicas, func(s *Server) bool { return s.isMaster(ctx) }) {
 		if !Sleep(ctx, 10*pollInterval) {
-			return fmt.Errorf("no replica took over; the end of a log:\n%s", replicas[0].tail())
+			return replicas[0].program.WithLog(errors.New("no replica took over"))
 		}
 	}
 	return nil
@@ -244,7 +244,7 @@ func (s *Server) isMaster(ctx context.Context) bool {
 // Kill kills the server. The returned function starts it in its last role.
 func (s *Server) Kill(ctx context.Context) (undo func() error) {
 	s.unreachable.Store(true)
-	s.kill()
+	s.program.Kill()
 	return func() error {
 		defer s.unreachable.Store(false)
 		return s.run(ctx)
@@ -254,9 +254,9 @@ func (s *Server) Kill(ctx context.Context) (undo func() error) {
 // Freeze stops the execution of the server.
 func (s *Server) Freeze(context.Context) (undo func() error) {
 	s.unreachable.Store(true)
-	s.signal(syscall.SIGSTOP)
+	s.program.Signal(syscall.SIGSTOP)
 	return func() error {
-		s.signal(syscall.SIGCONT)
+		s.program.Signal(syscall.SIGCONT)
 		s.unreachable.Store(false)
 		return nil
 	}

@@ -46,7 +46,7 @@ func (s *sockets) owner(socket string, nodes []*Node) string {
 	s.read = time.Now()
 	s.owners = make(map[string]string)
 	for _, n := range nodes {
-		for _, file := range n.process.openFiles() {
+		for _, file := range n.openFiles() {
 			s.owners[file] = n.Name
 		}
 	}

@@ -6,13 +6,16 @@ import (
 	"io"
 	"net"
 	"os"
+	"syscall"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
 )
 
-// This process plays n1, and calls n2. The proxy needs no data to know the caller.
+// A socket of n1 calls n2. The proxy needs no data to know the caller.
 func TestFaultsOfCallsHaveADirection(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -26,7 +29,7 @@ func TestFaultsOfCallsHaveADirection(t *testing.T) {
 		{"a client", false, Both, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cluster := &Cluster{cfg: Config{Nodes: 2}, log: history.NewLog(nil)}
+			cluster := &Cluster{cfg: Config{Nodes: 2, Dir: t.TempDir()}, log: history.NewLog(nil)}
 			cluster.nodes.Store(&[]*Node{})
 			t.Cleanup(cluster.Close)
 			for range 2 {
@@ -36,13 +39,14 @@ func TestFaultsOfCallsHaveADirection(t *testing.T) {
 			}
 			n1 := cluster.Nodes()[0]
 			n2 := cluster.Nodes()[1]
+			var dialer net.Dialer
 			if c.isNode {
-				n1.process.pid.Store(int64(os.Getpid()))
+				dialer.Control = shareSocketWith(n1)
 			}
 			greet(t, n2.rpc)
 
 			cluster.SetCalls([]*Node{n1}, c.direction, proxy.Fault{Disconnect: true})
-			conn, err := net.Dial("tcp", n2.rpcProxy.Addr())
+			conn, err := dialer.Dial("tcp", n2.rpcProxy.Addr())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -52,6 +56,22 @@ func TestFaultsOfCallsHaveADirection(t *testing.T) {
 				t.Errorf("got %q, want a cut: %v", got, c.isCut)
 			}
 		})
+	}
+}
+
+// shareSocketWith lets a node run a program that has the socket of a dialer open.
+func shareSocketWith(n *Node) func(_, _ string, c syscall.RawConn) error {
+	return func(_, _ string, c syscall.RawConn) (err error) {
+		var shared int
+		c.Control(func(fd uintptr) { shared, err = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0) })
+		if err != nil {
+			return err
+		}
+		socket := os.NewFile(uintptr(shared), "socket")
+		defer socket.Close()
+		n.cluster.prepare(&n.program, n.Name, "sleep", "600")
+		n.SetStdout(socket)
+		return n.program.Start()
 	}
 }
 

@@ -8,8 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // AwaitWholeRing returns when each running node has had a ring with as many members as there are
@@ -17,23 +16,11 @@ import (
 func (c *Cluster) AwaitWholeRing(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	running, known := c.Running(), new(tenantryv1.Ring)
-	for _, n := range running {
-		service := tenantryv1connect.NewClusterServiceClient(&c.admin, n.URL)
-		for {
-			res, err := service.GetRing(ctx, &tenantryv1.GetRingRequest{KnownEpoch: known.GetEpoch()})
-			if res.GetEpoch() != known.GetEpoch() {
-				known = res.GetRing()
-			}
-			if err == nil && len(known.GetMembers()) == len(running) {
-				break
-			}
-			if !Sleep(ctx, 10*pollInterval) {
-				return fmt.Errorf("%s has no ring of %d nodes after %v", n.Name, len(running), readyTimeout)
-			}
-		}
+	var ports []nodetest.Endpoint
+	for _, n := range c.Running() {
+		ports = append(ports, nodetest.Endpoint{URL: n.URL, Client: &c.admin})
 	}
-	return nil
+	return nodetest.AwaitWholeRing(ctx, ports)
 }
 
 // Connections counts the open connections from all running nodes to the rpc ports of nodes, and to
@@ -42,7 +29,7 @@ func (c *Cluster) Connections() (toNodes, toRedis int, err error) {
 	counters, ours := map[string]*int{procAddress(c.redis.at): &toRedis}, make(map[string]bool)
 	for _, n := range c.Running() {
 		counters[procAddress(n.rpc)] = &toNodes
-		for _, file := range n.process.openFiles() {
+		for _, file := range n.openFiles() {
 			ours[file] = true
 		}
 	}
@@ -59,8 +46,8 @@ func (c *Cluster) Connections() (toNodes, toRedis int, err error) {
 }
 
 // openFiles returns the targets of the links in /proc/PID/fd.
-func (p *process) openFiles() (all []string) {
-	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", p.pid.Load()))
+func (n *Node) openFiles() (all []string) {
+	links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", n.PID()))
 	for _, link := range links {
 		if target, err := os.Readlink(link); err == nil {
 			all = append(all, target)

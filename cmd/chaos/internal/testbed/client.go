@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"math/rand/v2"
 	"net/http"
+
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // Identity is how a client identifies itself. The zero value shows no certificate and no token.
@@ -46,17 +48,22 @@ func (c *Cluster) NewClient(t *http.Transport) *http.Client {
 		return &http.Client{Transport: t}
 	}
 	t.TLSClientConfig = c.ClientTLS()
-	return &http.Client{Transport: &identified{
-		Transport: t, identity: c.Secrets.Identity, restless: c.cfg.MutualTLS,
-	}}
+	token := func() string { return c.Secrets.Identity().Token }
+	transport := &nodetest.TokenTransport{Transport: t, Token: token}
+	if c.cfg.MutualTLS {
+		return &http.Client{Transport: restless{transport}}
+	}
+	return &http.Client{Transport: transport}
 }
 
 // NewClientAs returns a client with another identity. It expects a name in the certificate of the
 // node; empty means the host of the URL.
 func (s *Secrets) NewClientAs(i Identity, server string) *http.Client {
-	identity := func() Identity { return i }
-	t := &http.Transport{TLSClientConfig: s.clientTLS(server, identity)}
-	return &http.Client{Transport: &identified{Transport: t, identity: identity}}
+	trust := s.clientTLS(server, func() Identity { return i })
+	return &http.Client{Transport: &nodetest.TokenTransport{
+		Transport: &http.Transport{TLSClientConfig: trust},
+		Token:     func() string { return i.Token },
+	}}
 }
 
 func (s *Secrets) clientTLS(server string, identity func() Identity) *tls.Config {
@@ -69,21 +76,13 @@ func (s *Secrets) clientTLS(server string, identity func() Identity) *tls.Config
 	}
 }
 
-// identified sends a token with each request.
-type identified struct {
-	*http.Transport
-
-	identity func() Identity
-	restless bool // end some connections
-}
+// restless ends some connections.
+type restless struct{ *nodetest.TokenTransport }
 
 // RoundTrip implements [http.RoundTripper].
-func (t *identified) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t restless) RoundTrip(r *http.Request) (*http.Response, error) {
 	const requestsPerConnection = 20
 	r = r.Clone(r.Context())
-	if token := t.identity().Token; token != "" {
-		r.Header.Set("Authorization", "Bearer "+token)
-	}
-	r.Close = t.restless && rand.IntN(requestsPerConnection) == 0
-	return t.Transport.RoundTrip(r)
+	r.Close = rand.IntN(requestsPerConnection) == 0
+	return t.TokenTransport.RoundTrip(r)
 }

@@ -1,13 +1,10 @@
 package testbed
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"os"
 	"slices"
 	"strconv"
@@ -19,6 +16,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // Node is a node of a cluster.
@@ -36,8 +34,9 @@ type Node struct {
 	// rpcProxy and gossipProxy receive the traffic of the other nodes; nil without a ring.
 	rpcProxy, gossipProxy *proxy.Proxy
 	cluster               *Cluster
-	process               process
-	rpc, admin, gossip    string // listen addresses
+	program               nodetest.Program
+	cgroup                *Cgroup // nil without Config.Quota
+	rpc, admin, gossip    string  // listen addresses
 	// down means that clients should avoid the node. up ends its outage in the history; nil
 	// without one.
 	down atomic.Bool
@@ -69,27 +68,24 @@ func (c *Cluster) newNode() (*Node, error) {
 // open chooses the node's ports, creates its cgroup, and starts its proxies.
 func (n *Node) open() error {
 	c := n.cluster
-	for _, at := range []*string{&n.rpc, &n.admin, &n.gossip} {
-		port, err := c.ports.reserve()
-		if err != nil {
-			return err
-		}
-		*at = net.JoinHostPort("127.0.0.1", port)
-	}
-	n.URL = n.cluster.url(n.rpc)
+	addresses := []*string{&n.rpc, &n.admin, &n.gossip}
 	if c.cfg.RESP {
-		port, err := c.ports.reserve()
-		if err != nil {
-			return err
-		}
-		n.RESP = net.JoinHostPort("127.0.0.1", port)
+		addresses = append(addresses, &n.RESP)
 	}
 	var err error
-	if c.cfg.Quota > 0 {
-		n.process.cgroup, err = NewCgroup(c.cfg.Quota)
+	for _, at := range addresses {
+		*at, err = c.ports.Reserve()
 		if err != nil {
 			return err
 		}
+	}
+	n.URL = c.url(n.rpc)
+	if c.cfg.Quota > 0 {
+		n.cgroup, err = NewCgroup(c.cfg.Quota)
+		if err != nil {
+			return err
+		}
+		n.program.Cgroup = n.cgroup.dir
 	}
 	if c.redis != nil {
 		if n.Bus, err = proxy.Start(c.redis.at); err != nil {
@@ -121,9 +117,8 @@ func (n *Node) open() error {
 
 // configure writes the node's configuration. All other nodes must exist.
 func (n *Node) configure() error {
-	p := &n.process
-	p.path, p.dir, p.log = n.cluster.cfg.Binary, n.cluster.cfg.Dir, n.Name+".log"
-	p.args, p.files = []string{"serve", "--config", n.Name + ".yaml"}, n.cluster.cfg.Files
+	n.cluster.prepare(&n.program, n.Name, n.cluster.cfg.Binary, "serve", "--config", n.Name+".yaml")
+	n.program.Files = n.cluster.cfg.Files
 	n.SetEnvironment()
 	if n.cluster.cfg.Crowded {
 		n.SetEnvironment("GOMAXPROCS=1")
@@ -135,21 +130,21 @@ func (n *Node) configure() error {
 func (n *Node) writeConfig() error { return n.cluster.write(n.Name+".yaml", n.config()) }
 
 // PID returns the ID of the node's process; 0 unless it runs.
-func (n *Node) PID() int { return int(n.process.pid.Load()) }
+func (n *Node) PID() int { return n.program.PID() }
 
 // AdminURL returns the address of the node's admin port.
 func (n *Node) AdminURL() string { return n.cluster.url(n.admin) }
 
 // Use sets the binary for the next start.
-func (n *Node) Use(binary string) { n.process.path = binary }
+func (n *Node) Use(binary string) { n.program.Path = binary }
 
 // SetEnvironment sets additional variables, such as NAME=VALUE, for the next start.
 func (n *Node) SetEnvironment(variables ...string) {
-	n.process.environment = slices.Concat(n.cluster.cfg.Environment, variables)
+	n.program.Env = slices.Concat(os.Environ(), n.cluster.cfg.Environment, variables)
 }
 
 // SetStdout sets the standard output for the next start. Nil stands for the node's log.
-func (n *Node) SetStdout(f *os.File) { n.process.stdout = f }
+func (n *Node) SetStdout(f *os.File) { n.program.Stdout = f }
 
 // Reconfigure appends a text to the usual configuration of the node and reloads it.
 func (n *Node) Reconfigure(text string) error {
@@ -281,20 +276,16 @@ const readyTimeout = time.Minute
 
 // Start starts the node. It returns when the node listens, and in a cluster when it is ready.
 func (n *Node) Start(ctx context.Context) error {
-	if err := n.process.start(); err != nil {
-		return err
-	}
-	if err := awaitListener(ctx, n.admin); err != nil { // a node binds it after the rpc port
-		return fmt.Errorf("%s: %w; the end of its log:\n%s", n.Name, err, n.process.tail())
+	if err := serve(ctx, &n.program, n.admin); err != nil { // a node binds it after the rpc port
+		return fmt.Errorf("%s: %w", n.Name, err)
 	}
 	if n.cluster.cfg.Nodes > 1 {
 		ctx, cancel := context.WithTimeout(ctx, max(readyTimeout, n.cluster.cfg.Handover+startTimeout))
 		defer cancel()
-		for !n.Ready(ctx) {
-			starting := len(n.cluster.Nodes()) - len(n.cluster.Running()) // they share the polls
-			if !Sleep(ctx, 2*pollInterval*time.Duration(starting)) {
-				return fmt.Errorf("%s is not ready; the end of its log:\n%s", n.Name, n.process.tail())
-			}
+		starting := len(n.cluster.Nodes()) - len(n.cluster.Running()) // they share the polls
+		maxPause := 2 * pollInterval * time.Duration(starting)
+		if !nodetest.Await(ctx, maxPause, func() bool { return n.Ready(ctx) }) {
+			return n.program.WithLog(fmt.Errorf("%s is not ready", n.Name))
 		}
 	}
 	n.markUp()
@@ -304,14 +295,14 @@ func (n *Node) Start(ctx context.Context) error {
 // Kill kills the node.
 func (n *Node) Kill() {
 	n.MarkDown()
-	n.process.kill()
+	n.program.Kill()
 }
 
 // Stop stops the execution of the node until [Node.Continue].
 func (n *Node) Stop() {
 	n.MarkDown()
 	n.stoppedAt = n.cluster.log.Now()
-	n.process.signal(syscall.SIGSTOP)
+	n.program.Signal(syscall.SIGSTOP)
 }
 
 // Continue continues a stopped node. Its reads of the origin may have timed out meanwhile.
@@ -320,7 +311,7 @@ func (n *Node) Continue() {
 	if stopped := log.Now() - n.stoppedAt; stopped >= history.LongWait {
 		log.OriginSlow(stopped)
 	}
-	n.process.signal(syscall.SIGCONT)
+	n.program.Signal(syscall.SIGCONT)
 	n.markUp()
 }
 
@@ -339,7 +330,7 @@ func (n *Node) SendForeignGossip(ctx context.Context) error {
 }
 
 // Reload asks the node to reload its configuration.
-func (n *Node) Reload() { n.process.signal(syscall.SIGHUP) }
+func (n *Node) Reload() { n.program.Signal(syscall.SIGHUP) }
 
 // MarkDown records that clients cannot expect answers from the node.
 func (n *Node) MarkDown() {
@@ -375,13 +366,12 @@ func (n *Node) Drain(ctx context.Context) error {
 		defer close(watched)
 		n.watchReadiness(watching)
 	}()
-	err := n.process.terminate(ctx)
+	err := n.program.Terminate(ctx)
 	stop()
 	<-watched
 	n.MarkDown()
 	if err != nil {
-		return fmt.Errorf("%s did not leave: %w; the end of its log:\n%s", n.Name, err,
-			n.process.tail())
+		return n.program.WithLog(fmt.Errorf("%s did not leave: %w", n.Name, err))
 	}
 	return nil
 }
@@ -395,7 +385,7 @@ func (n *Node) watchReadiness(ctx context.Context) {
 	}
 	n.down.Store(true)
 	last := n.cluster.log.Now()
-	for now := last; listens(ctx, n.rpc); now = n.cluster.log.Now() {
+	for now := last; nodetest.Listens(ctx, n.rpc); now = n.cluster.log.Now() {
 		last = now
 		if !Sleep(ctx, 2*pollInterval) {
 			break
@@ -406,47 +396,20 @@ func (n *Node) watchReadiness(ctx context.Context) {
 	}
 }
 
-// Metrics returns the node's metrics: each series by its name with labels, and the sum of a
-// metric's series by the name alone.
+// Metrics returns the node's metrics, as [nodetest.Endpoint.Metrics] does.
 func (n *Node) Metrics(ctx context.Context) (map[string]float64, error) {
-	res, err := n.getAdmin(ctx, "/metrics")
+	all, err := n.adminPort().Metrics(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("metrics of %s: %w; the end of its log:\n%s", n.Name, err,
-			n.process.tail())
+		return nil, n.program.WithLog(fmt.Errorf("metrics of %s: %w", n.Name, err))
 	}
-	defer func() { _ = res.Body.Close() }()
-	all := make(map[string]float64)
-	lines := bufio.NewScanner(res.Body)
-	for lines.Scan() {
-		series, text, ok := strings.Cut(lines.Text(), " ")
-		value, err := strconv.ParseFloat(text, 64)
-		if !ok || err != nil {
-			continue
-		}
-		name, _, labeled := strings.Cut(series, "{")
-		if all[name] += value; labeled {
-			all[series] = value
-		}
-	}
-	return all, lines.Err()
+	return all, nil
 }
 
 // Ready reports whether a load balancer would send requests to the node.
-func (n *Node) Ready(ctx context.Context) bool {
-	res, err := n.getAdmin(ctx, "/readyz")
-	if err != nil {
-		return false
-	}
-	_, _ = io.Copy(io.Discard, res.Body) // so that the connection can be reused
-	return res.Body.Close() == nil && res.StatusCode == http.StatusOK
-}
+func (n *Node) Ready(ctx context.Context) bool { return n.adminPort().IsReady(ctx) }
 
-func (n *Node) getAdmin(ctx context.Context, path string) (*http.Response, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.AdminURL()+path, nil)
-	if err != nil {
-		return nil, err
-	}
-	return n.cluster.admin.Do(req)
+func (n *Node) adminPort() nodetest.Endpoint {
+	return nodetest.Endpoint{URL: n.AdminURL(), Client: &n.cluster.admin}
 }
 
 // url returns the URL of a node's port.
@@ -459,9 +422,9 @@ func (c *Cluster) url(at string) string {
 
 // close ends the node and its proxies.
 func (n *Node) close() {
-	n.process.kill()
-	if n.process.cgroup != nil {
-		n.process.cgroup.Remove()
+	n.program.Kill()
+	if n.cgroup != nil {
+		n.cgroup.Remove()
 	}
 	for _, p := range []*proxy.Proxy{n.Bus, n.Origin, n.rpcProxy, n.gossipProxy} {
 		if p != nil {

@@ -3,7 +3,6 @@ package testbed
 import (
 	"context"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"strconv"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 )
 
@@ -36,12 +36,12 @@ type Database struct {
 	log       *history.Log
 	server    *postgrestest.Server
 	port      int // of the current primary
-	pgBouncer process
+	pgBouncer nodetest.Program
 }
 
 // startDatabase starts the server with the items, and PgBouncer if the nodes use one.
 func (c *Cluster) startDatabase(ctx context.Context, o *origin.Origin) error {
-	port, err := c.ports.reserve()
+	at, err := c.ports.Reserve()
 	if err != nil {
 		return err
 	}
@@ -50,8 +50,9 @@ func (c *Cluster) startDatabase(ctx context.Context, o *origin.Origin) error {
 		return err
 	}
 	d := &Database{cfg: &c.cfg, log: c.log, server: server}
+	_, port, _ := strings.Cut(at, ":")
 	d.port, _ = strconv.Atoi(port)
-	c.Database, c.originAt = d, net.JoinHostPort("127.0.0.1", port)
+	c.Database, c.originAt = d, at
 	if err := d.serve(server); err != nil {
 		return err
 	}
@@ -69,26 +70,23 @@ func (c *Cluster) startDatabase(ctx context.Context, o *origin.Origin) error {
 
 // startPgBouncer puts a pooler in transaction mode between the nodes and the server.
 func (c *Cluster) startPgBouncer(ctx context.Context) error {
-	port, err := c.ports.reserve()
+	at, err := c.ports.Reserve()
 	if err != nil {
 		return err
 	}
+	_, port, _ := strings.Cut(at, ":")
 	err = c.write("pgbouncer.ini", postgrestest.PoolerConfig("tenantry", c.Database.port, port))
 	if err != nil {
 		return err
 	}
-	p := &c.Database.pgBouncer
-	p.path, p.dir, p.log = c.cfg.PgBouncer, c.cfg.Dir, "pgbouncer.log"
-	p.args = []string{"pgbouncer.ini"}
+	args := []string{"pgbouncer.ini"}
 	if os.Geteuid() == 0 { // it refuses to run as root
-		p.args = append(p.args, "--user", "nobody")
+		args = append(args, "--user", "nobody")
 	}
-	if err := p.start(); err != nil {
-		return err
-	}
-	c.originAt = net.JoinHostPort("127.0.0.1", port)
-	if err := awaitListener(ctx, c.originAt); err != nil {
-		return fmt.Errorf("pgbouncer: %w; the end of its log:\n%s", err, p.tail())
+	c.prepare(&c.Database.pgBouncer, "pgbouncer", c.cfg.PgBouncer, args...)
+	c.originAt = at
+	if err := serve(ctx, &c.Database.pgBouncer, at); err != nil {
+		return fmt.Errorf("pgbouncer: %w", err)
 	}
 	return nil
 }
@@ -215,7 +213,7 @@ func (d *Database) StartStandby(ctx context.Context, lags bool) (func(waiting fu
 }
 
 func (d *Database) close() {
-	d.pgBouncer.kill()
+	d.pgBouncer.Kill()
 	if d.Tables != nil {
 		d.Close()
 	}

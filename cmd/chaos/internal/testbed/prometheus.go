@@ -5,24 +5,24 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"os/exec"
 	"strings"
+
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // Prometheus scrapes the nodes of a cluster every second.
 type Prometheus struct {
-	process
-
-	at   string // host:port
-	http http.Client
+	program nodetest.Program
+	at      string // host:port
+	http    http.Client
 }
 
 // StartPrometheus starts a Prometheus with a file of rules. [Cluster.Close] ends it.
 func (c *Cluster) StartPrometheus(ctx context.Context, rules string) (*Prometheus, error) {
-	port, err := c.ports.reserve()
+	at, err := c.ports.Reserve()
 	if err != nil {
 		return nil, err
 	}
@@ -33,12 +33,10 @@ func (c *Cluster) StartPrometheus(ctx context.Context, rules string) (*Prometheu
 	if err := c.write("prometheus.yml", c.prometheusConfig(rules)); err != nil {
 		return nil, err
 	}
-	p := &Prometheus{at: net.JoinHostPort("127.0.0.1", port)}
-	p.path, p.dir, p.log = path, c.cfg.Dir, "prometheus.log"
-	p.args = []string{
-		"--config.file=prometheus.yml", "--storage.tsdb.path=prometheus", "--web.listen-address=" + p.at,
-	}
-	if err := p.start(); err != nil {
+	p := &Prometheus{at: at}
+	c.prepare(&p.program, "prometheus", path,
+		"--config.file=prometheus.yml", "--storage.tsdb.path=prometheus", "--web.listen-address="+at)
+	if err := p.program.Start(); err != nil {
 		return nil, err
 	}
 	c.prometheus = p
@@ -50,7 +48,7 @@ func (c *Cluster) StartPrometheus(ctx context.Context, rules string) (*Prometheu
 			return p, nil
 		}
 		if !Sleep(ctx, 10*pollInterval) {
-			return nil, fmt.Errorf("%w; the end of its log:\n%s", err, p.tail())
+			return nil, p.program.WithLog(err)
 		}
 	}
 }

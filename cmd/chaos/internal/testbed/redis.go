@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -15,18 +14,18 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // redisServer is a redis-server process with a client.
 type redisServer struct {
-	process
-
-	at     string // host:port
-	client *redis.Client
+	program nodetest.Program
+	at      string // host:port
+	client  *redis.Client
 }
 
 func (s *redisServer) close() {
-	s.kill()
+	s.program.Kill()
 	_ = s.client.Close()
 }
 
@@ -45,19 +44,11 @@ func (c *Cluster) startServer(ctx context.Context, name string, args ...string) 
 }
 
 // run starts the process and waits until it listens.
-func (s *redisServer) run(ctx context.Context) error {
-	if err := s.start(); err != nil {
-		return err
-	}
-	if err := awaitListener(ctx, s.at); err != nil {
-		return fmt.Errorf("%w; the end of its log:\n%s", err, s.tail())
-	}
-	return nil
-}
+func (s *redisServer) run(ctx context.Context) error { return serve(ctx, &s.program, s.at) }
 
 // newServer returns a server that does not run yet.
 func (c *Cluster) newServer(name string, args []string) (*redisServer, error) {
-	port, err := c.ports.reserve()
+	at, err := c.ports.Reserve()
 	if err != nil {
 		return nil, err
 	}
@@ -68,9 +59,10 @@ func (c *Cluster) newServer(name string, args []string) (*redisServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &redisServer{at: net.JoinHostPort("127.0.0.1", port)}
-	s.path, s.dir, s.log = path, c.cfg.Dir, name+".log"
-	s.args = slices.Concat(args, []string{"--bind", "127.0.0.1"}, c.Secrets.redisArguments(port))
+	host, port, _ := strings.Cut(at, ":")
+	args = slices.Concat(args, []string{"--bind", host}, c.Secrets.redisArguments(port))
+	s := &redisServer{at: at}
+	c.prepare(&s.program, name, path, args...)
 	// Publishers wait for their acknowledgment as long as it takes.
 	options := &redis.Options{
 		Addr: s.at, MaxRetries: -1, DialerRetries: 1, ReadTimeout: time.Minute,
@@ -137,7 +129,7 @@ func (c *Cluster) Subscribers(ctx context.Context, channels []string) (map[strin
 
 // StopRedis kills Redis. The returned function starts it again.
 func (c *Cluster) StopRedis(ctx context.Context) (start func() error) {
-	c.redis.kill()
+	c.redis.program.Kill()
 	up := c.log.RedisDown()
 	return func() error {
 		up()
@@ -147,11 +139,11 @@ func (c *Cluster) StopRedis(ctx context.Context) (start func() error) {
 
 // FreezeRedis stops the execution of Redis. The returned function continues it.
 func (c *Cluster) FreezeRedis() (thaw func()) {
-	c.redis.signal(syscall.SIGSTOP)
+	c.redis.program.Signal(syscall.SIGSTOP)
 	up := c.log.RedisDown()
 	return func() {
 		up()
-		c.redis.signal(syscall.SIGCONT)
+		c.redis.program.Signal(syscall.SIGCONT)
 	}
 }
 

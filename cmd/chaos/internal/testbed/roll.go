@@ -91,5 +91,5 @@ func (n *Node) ReloadKinds(ctx context.Context) error {
 			return err
 		}
 	}
-	return fmt.Errorf("%s did not reload; the end of its log:\n%s", n.Name, n.process.tail())
+	return n.program.WithLog(fmt.Errorf("%s did not reload", n.Name))
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/proxy"
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // Defaults of the nodes.
@@ -123,7 +124,7 @@ type Cluster struct {
 	service    *Service // nil unless Kubernetes runs the nodes
 	log        *history.Log
 	definition history.Definitions // for the next configuration of a node
-	ports      ports
+	ports      nodetest.Ports
 	label      string // keeps clusters apart that reuse each other's ports
 	nodes      atomic.Pointer[[]*Node]
 	redis      *redisServer
@@ -132,9 +133,9 @@ type Cluster struct {
 	// These count the calls of StartWrongServer and DemoteRedis.
 	wrongServers, demotions int
 	originAt                string
-	prometheus              *Prometheus  // nil unless it was started
-	balancer                *proxy.Proxy // nil unless the nodes are replicas
-	bare                    process      // see StartBare
+	prometheus              *Prometheus      // nil unless it was started
+	balancer                *proxy.Proxy     // nil unless the nodes are replicas
+	bare                    nodetest.Program // see StartBare
 	admin                   http.Client
 	server                  *http.Server
 	stopped                 chan struct{} // closed when server has ended
@@ -287,10 +288,9 @@ func (c *Cluster) AddTemporary(ctx context.Context) (*Node, error) {
 func (c *Cluster) AwaitRing(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	for c.cfg.HasRing() && !SameRing(ctx, c.Running()) {
-		if !Sleep(ctx, 10*pollInterval) {
-			return fmt.Errorf("the nodes have no common ring after %v", readyTimeout)
-		}
+	isSame := func() bool { return SameRing(ctx, c.Running()) }
+	if c.cfg.HasRing() && !nodetest.Await(ctx, 10*pollInterval, isSame) {
+		return fmt.Errorf("the nodes have no common ring after %v", readyTimeout)
 	}
 	return nil
 }
@@ -370,9 +370,9 @@ func (c *Cluster) between(some []*Node, d Direction, set func(from, to *Node)) {
 func (c *Cluster) Close() {
 	c.admin.CloseIdleConnections()
 	if c.prometheus != nil {
-		c.prometheus.kill()
+		c.prometheus.program.Kill()
 	}
-	c.bare.kill()
+	c.bare.Kill()
 	if c.balancer != nil {
 		c.balancer.Close()
 	}
@@ -388,7 +388,7 @@ func (c *Cluster) Close() {
 	if c.Database != nil {
 		c.Database.close()
 	}
-	c.ports.release()
+	c.ports.Release()
 	if c.server != nil {
 		_ = c.server.Close()
 		<-c.stopped

@@ -119,11 +119,12 @@ func (t *shards) start(ctx context.Context) error {
 	const masters = 3
 	b := t.bus
 	for i := range 2 * masters {
-		port, err := b.cluster.ports.reserve()
+		at, err := b.cluster.ports.Reserve()
 		if err != nil {
 			return err
 		}
-		links, err := b.newProxy("127.0.0.1:" + port)
+		_, port, _ := strings.Cut(at, ":")
+		links, err := b.newProxy(at)
 		if err != nil {
 			return err
 		}

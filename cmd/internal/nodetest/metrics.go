@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,7 +22,7 @@ func (p *Process) Get(path string) string {
 // Metric returns the value of a series, or the sum of all series of a metric. It fails without one.
 func (p *Process) Metric(name string) float64 {
 	p.TB.Helper()
-	sum, found := p.sum(name)
+	sum, found := p.metrics()[name]
 	if !found {
 		p.TB.Fatal("the node has no metric " + name)
 	}
@@ -31,19 +32,16 @@ func (p *Process) Metric(name string) float64 {
 // MetricOrZero is Metric for a series that may not exist yet.
 func (p *Process) MetricOrZero(name string) float64 {
 	p.TB.Helper()
-	sum, _ := p.sum(name)
-	return sum
+	return p.metrics()[name]
 }
 
-func (p *Process) sum(name string) (sum float64, found bool) {
+func (p *Process) metrics() map[string]float64 {
 	p.TB.Helper()
-	for line := range strings.Lines(p.Get("/metrics")) {
-		if strings.HasPrefix(line, name+" ") || strings.HasPrefix(line, name+"{") {
-			sum += p.Number(line[strings.LastIndex(line, " "):], " ")
-			found = true
-		}
+	all, err := p.admin().Metrics(context.Background())
+	if err != nil {
+		p.TB.Fatal(err)
 	}
-	return sum, found
+	return all
 }
 
 // Number returns the number after a label in a text.
@@ -79,14 +77,17 @@ func ThreadCPU(path string) (used time.Duration) {
 // Peak returns the largest resident memory in MiB. It fails if the process has died.
 func (p *Process) Peak() float64 {
 	p.TB.Helper()
-	return p.Status("VmHWM:")
+	return p.Status("VmHWM")
 }
 
-// Status returns a size in the status of the process, in MiB.
+// Status returns a size in the status of the process, such as VmRSS, in MiB.
 func (p *Process) Status(label string) float64 {
 	p.TB.Helper()
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Pid))
-	return p.Number(string(status), label) / 1024
+	size, err := MemoryOf(p.Pid, label)
+	if err != nil {
+		p.TB.Fatal(err)
+	}
+	return size
 }
 
 // ResetPeak begins a new measurement of the largest resident memory.

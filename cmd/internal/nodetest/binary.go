@@ -24,7 +24,7 @@ func Main(m postgrestest.Runner) {
 		panic(err)
 	}
 	defer os.RemoveAll(folder)
-	built := sync.OnceValues(func() (string, error) { return build(folder) })
+	built := sync.OnceValues(func() (string, error) { return Build(folder, raceEnabled) })
 	binary = func(testing.TB) (string, error) { return built() }
 	m.Run()
 }
@@ -45,19 +45,20 @@ func UseTestBinary(main func()) {
 	}
 }
 
-// build builds the command tenantry. It has the race detector if the tests have it.
-func build(folder string) (path string, err error) {
+// Build builds the command tenantry into a folder, unless NODE_BINARY names it.
+func Build(folder string, withRace bool) (path string, err error) {
 	if path = os.Getenv("NODE_BINARY"); path != "" {
 		return path, nil
 	}
 	const command = "github.com/tenantry/tenantry/cmd/tenantry"
 	path = filepath.Join(folder, "tenantry")
-	race := fmt.Sprint("-race=", raceEnabled)
-	if _, err := RunGo("build", race, "-buildvcs=false", "-o", path, command); err != nil {
+	race := fmt.Sprint("-race=", withRace)
+	_, err = runGo(withRace, "build", race, "-buildvcs=false", "-ldflags=-w", "-o", path, command)
+	if err != nil {
 		return "", err
 	}
 	// "go test" reuses a result until a file changes that the test has looked at.
-	sources, err := RunGo("list", "-deps", "-f",
+	sources, err := runGo(withRace, "list", "-deps", "-f",
 		"{{with .Module}}{{if .Main}}{{$.Dir}}{{end}}{{end}}", command)
 	for source := range strings.Lines(sources) {
 		_, _ = os.ReadDir(strings.TrimSpace(source))
@@ -67,9 +68,11 @@ func build(folder string) (path string, err error) {
 
 // RunGo runs the go command, and returns its output. As in a release, cgo is off, unless the race
 // detector needs it.
-func RunGo(args ...string) (string, error) {
+func RunGo(args ...string) (string, error) { return runGo(raceEnabled, args...) }
+
+func runGo(withRace bool, args ...string) (string, error) {
 	c := exec.Command("go", args...)
-	if !raceEnabled {
+	if !withRace {
 		c.Env = append(os.Environ(), "CGO_ENABLED=0")
 	}
 	out, err := c.Output()

@@ -1,14 +1,15 @@
 package nodetest
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/tenantry/tenantry/rpc/client"
 )
@@ -18,10 +19,9 @@ type Process struct {
 	*os.Process
 
 	TB         testing.TB
-	URL, Admin string // of the RPC port and of the admin port
-	RESP       string // host:port of the Redis protocol
-	outputFile string
-	command    *exec.Cmd
+	URL, Admin string   // of the RPC port and of the admin port
+	RESP       string   // host:port of the Redis protocol
+	program    *Program // nil if another process has started it
 
 	// Only a node has these.
 	Name       string
@@ -34,26 +34,49 @@ type Process struct {
 // test. A failed test prints the end of its output.
 func Spawn(tb testing.TB, env []string, command ...string) *Process {
 	tb.Helper()
-	c := exec.Command(command[0], command[1:]...)
-	c.Env = append(os.Environ(), env...)
-	return SpawnCommand(tb, c)
+	return spawn(tb, &Program{Path: command[0], Args: command[1:]}, env)
+}
+
+// spawn is [Spawn] for a program with its own limits.
+func spawn(tb testing.TB, program *Program, env []string) *Process {
+	tb.Helper()
+	program.Env = slices.Concat(os.Environ(), env, []string{watchRaces(tb, program.String())})
+	p := newProcess(tb, program)
+	p.started(program.Start())
+	return p
 }
 
 // SpawnCommand is [Spawn] for a command with its own folder, environment, or output.
 func SpawnCommand(tb testing.TB, c *exec.Cmd) *Process {
 	tb.Helper()
-	p := &Process{TB: tb, outputFile: filepath.Join(tb.TempDir(), "log")}
 	WatchRaces(tb, c)
-	p.start(c)
+	program := &Program{Path: c.Path, Args: c.Args[1:], Dir: c.Dir, Env: c.Env}
+	p := newProcess(tb, program)
+	p.started(program.start(c))
+	return p
+}
+
+// newProcess gives a program a log, and ends it with the test.
+func newProcess(tb testing.TB, program *Program) *Process {
+	p := &Process{TB: tb, program: program}
+	program.Log = filepath.Join(tb.TempDir(), "log")
 	tb.Cleanup(func() {
-		_ = p.Kill()
-		_ = p.command.Wait()
+		program.Kill()
 		if tb.Failed() {
 			text := p.Output()
-			tb.Logf("%s %s:\n%s", p.Name, p.command, text[max(0, len(text)-16<<10):])
+			tb.Logf("%s %s:\n%s", p.Name, program, text[max(0, len(text)-16<<10):])
 		}
 	})
 	return p
+}
+
+// started takes the result of a start of the program.
+func (p *Process) started(err error) {
+	p.TB.Helper()
+	if err != nil {
+		p.TB.Fatal(err)
+	}
+	p.Process = p.program.running.Load().Process
 }
 
 // WatchRaces fails the test at its end if a command, or one of its children, has had a data race.
@@ -61,9 +84,12 @@ func SpawnCommand(tb testing.TB, c *exec.Cmd) *Process {
 // of its own, and its output may have no reader.
 func WatchRaces(tb testing.TB, c *exec.Cmd) {
 	tb.Helper()
+	c.Env = append(c.Environ(), watchRaces(tb, c.String()))
+}
+
+// watchRaces returns the variable that [WatchRaces] adds.
+func watchRaces(tb testing.TB, command string) string {
 	folder := tb.TempDir()
-	c.Env = append(c.Environ(), fmt.Sprintf("GORACE=%s atexit_sleep_ms=0 log_path=%q",
-		os.Getenv("GORACE"), filepath.Join(folder, "race")))
 	tb.Cleanup(func() {
 		files, err := os.ReadDir(folder)
 		if err != nil {
@@ -71,29 +97,11 @@ func WatchRaces(tb testing.TB, c *exec.Cmd) {
 		}
 		for _, file := range files {
 			report, _ := os.ReadFile(filepath.Join(folder, file.Name()))
-			tb.Errorf("the race detector has a report about %s:\n%s", c, report)
+			tb.Errorf("the race detector has a report about %s:\n%s", command, report)
 		}
 	})
-}
-
-func (p *Process) start(c *exec.Cmd) {
-	p.TB.Helper()
-	log, err := os.OpenFile(p.outputFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		p.TB.Fatal(err)
-	}
-	defer log.Close()
-	if c.Stdout == nil {
-		c.Stdout = log
-	}
-	if c.Stderr == nil {
-		c.Stderr = log
-	}
-	if err := c.Start(); err != nil {
-		p.TB.Fatal(err)
-	}
-	p.command = c
-	p.Process = c.Process
+	return fmt.Sprintf("GORACE=%s atexit_sleep_ms=0 log_path=%q",
+		os.Getenv("GORACE"), filepath.Join(folder, "race"))
 }
 
 // Send sends a signal. An error ends the test.
@@ -107,11 +115,11 @@ func (p *Process) Send(s os.Signal) {
 // Stop sends SIGTERM, and waits for the end of the process. It returns nil for exit status 0.
 func (p *Process) Stop() error {
 	p.TB.Helper()
-	deadline := time.AfterFunc(time.Minute, func() { _ = p.Kill() })
-	_ = p.Signal(syscall.SIGTERM)
-	err := p.command.Wait()
-	if !deadline.Stop() {
-		p.TB.Fatalf("%s did not end within a minute", p.command)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	err := p.program.Terminate(ctx)
+	if errors.Is(err, context.DeadlineExceeded) {
+		p.TB.Fatalf("%s did not end within %v", p.program, patience)
 	}
 	return err
 }
@@ -120,8 +128,7 @@ func (p *Process) Stop() error {
 func (p *Process) Restart() {
 	p.TB.Helper()
 	_ = p.Stop()
-	old := p.command
-	p.start(&exec.Cmd{Path: old.Path, Args: old.Args, Env: old.Env, Dir: old.Dir})
+	p.started(p.program.Start())
 }
 
 // AwaitOutput returns the output of a process once it has a text.
@@ -132,7 +139,4 @@ func (p *Process) AwaitOutput(text string) string {
 }
 
 // Output returns all that the process has printed.
-func (p *Process) Output() string {
-	output, _ := os.ReadFile(p.outputFile)
-	return string(output)
-}
+func (p *Process) Output() string { return p.program.Output() }

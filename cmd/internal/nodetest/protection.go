@@ -1,16 +1,11 @@
 package nodetest
 
 import (
-	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
-	"encoding/base64"
-	"net"
+	"path/filepath"
 	"slices"
 	"testing"
-	"time"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
 	"github.com/tenantry/tenantry/rpc/server/tlstest"
 )
 
@@ -28,38 +23,30 @@ type Protection struct {
 // NewProtection creates the certificates and the secrets.
 func NewProtection(tb testing.TB) *Protection {
 	tb.Helper()
-	authority := tlstest.NewAuthority(tb.TempDir())
-	// Nodes warn of a certificate that expires within 14 days.
-	pair := IssueCertificate(authority, time.Now().AddDate(1, 0, 0))
-	token, hash := tokens.Generate()
-	tokensFile := WriteFile(tb, "tokens.yaml",
-		`tokens: [{name: test, tenants: ["*"], scope: admin, sha256: "`+hash+`"}]`)
+	dir := tb.TempDir()
+	s := NewSecrets(dir)
+	s.Scope = "admin"
+	if err := s.Write(); err != nil {
+		tb.Fatal(err)
+	}
+	authority := s.Authorities[0]
 	forClients := []string{
-		"TENANTRY_TLS_CERT=" + pair.Cert,
-		"TENANTRY_TLS_KEY=" + pair.Key,
+		"TENANTRY_TLS_CERT=" + s.Node.Cert,
+		"TENANTRY_TLS_KEY=" + s.Node.Key,
 		"TENANTRY_AUTH_MODE=tokens",
-		"TENANTRY_AUTH_TOKENS_FILE=" + tokensFile,
+		"TENANTRY_AUTH_TOKENS_FILE=" + filepath.Join(dir, TokensFile),
 	}
 	return &Protection{
-		Access:        Access{TLS: &tls.Config{RootCAs: authority.Pool()}, Token: token},
-		Certificate:   pair,
+		Access:        Access{TLS: &tls.Config{RootCAs: authority.Pool()}, Token: s.Tokens[0]},
+		Certificate:   s.Node,
 		authority:     authority,
-		nodeVariables: slices.Concat(forClients, ProtectPeers(authority, pair)),
+		nodeVariables: slices.Concat(forClients, ProtectPeers(authority, s.Node)),
 	}
 }
 
 // CommandVariables returns the variables with which a command calls the nodes.
 func (p *Protection) CommandVariables() []string {
 	return []string{"TENANTRY_CA=" + p.authority.File, "TENANTRY_TOKEN=" + p.Access.Token}
-}
-
-// IssueCertificate returns a certificate that a node on 127.0.0.1 shows to clients and to peers.
-func IssueCertificate(authority *tlstest.Authority, end time.Time) tlstest.Pair {
-	return authority.Sign(&x509.Certificate{
-		DNSNames:    []string{"tenantry-node"},
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
-		NotAfter:    end,
-	})
 }
 
 // ProtectPeers returns the variables for cluster.tls, a new gossip key, and a new peer secret. It
@@ -69,13 +56,7 @@ func ProtectPeers(authority *tlstest.Authority, pair tlstest.Pair) []string {
 		"TENANTRY_CLUSTER_TLS_CERT=" + pair.Cert,
 		"TENANTRY_CLUSTER_TLS_KEY=" + pair.Key,
 		"TENANTRY_CLUSTER_TLS_CA=" + authority.File,
-		"TENANTRY_CLUSTER_SECRET_KEYS=" + newSecret(),
-		"TENANTRY_CLUSTER_PEER_SECRET=" + newSecret(),
+		"TENANTRY_CLUSTER_SECRET_KEYS=" + NewSecret(),
+		"TENANTRY_CLUSTER_PEER_SECRET=" + NewSecret(),
 	}
-}
-
-func newSecret() string {
-	secret := make([]byte, 32)
-	_, _ = rand.Read(secret) // it never fails
-	return base64.StdEncoding.EncodeToString(secret)
 }

@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -77,10 +78,9 @@ func (p *Process) AwaitReady() {
 }
 
 // IsReady reports whether a node is ready.
-func (p *Process) IsReady() bool {
-	_, err := p.Access.Fetch(p.Admin + "/readyz")
-	return err == nil
-}
+func (p *Process) IsReady() bool { return p.admin().IsReady(context.Background()) }
+
+func (p *Process) admin() Endpoint { return p.Access.endpoint(p.Admin) }
 
 // Serve starts a node and does not wait. The variables name its bus, and override the rig's.
 func (r Rig) Serve(tb testing.TB, name string, env ...string) *Process {
@@ -90,10 +90,8 @@ func (r Rig) Serve(tb testing.TB, name string, env ...string) *Process {
 	}
 	rpc, admin, resp := FreeAddress(tb), FreeAddress(tb), FreeAddress(tb)
 	configFile := WriteFile(tb, "tenantry.yaml", r.Config)
-	command := []string{r.Binary, "serve", "--config", configFile}
-	if r.Files > 0 {
-		limit := fmt.Sprintf(`ulimit -n %d && exec "$@"`, r.Files)
-		command = append([]string{"sh", "-c", limit, "sh"}, command...)
+	program := &Program{
+		Path: r.Binary, Args: []string{"serve", "--config", configFile}, Files: r.Files,
 	}
 	own := []string{
 		"TENANTRY_NODE_NAME=" + name, "TENANTRY_ORIGIN_URL=" + r.Origin,
@@ -107,7 +105,7 @@ func (r Rig) Serve(tb testing.TB, name string, env ...string) *Process {
 		access = r.Protection.Access
 		own = append(own, r.Protection.nodeVariables...)
 	}
-	n := Spawn(tb, slices.Concat(own, r.Env, env), command...)
+	n := spawn(tb, program, slices.Concat(own, r.Env, env))
 	n.URL = scheme + rpc
 	n.Admin = scheme + admin
 	n.RESP = resp
@@ -135,16 +133,20 @@ type Cluster []*Process
 
 // AwaitRing waits until each node is ready and has all in its ring.
 func (c Cluster) AwaitRing() {
+	tb := c[0].TB
+	tb.Helper()
+	var ports []Endpoint
 	for _, n := range c {
-		n.TB.Helper()
 		n.AwaitReady()
-		if len(c) == 1 {
-			break // it may want a token for the next question
-		}
-		Until(n.TB, n.Name+" has the whole ring", func() bool {
-			res, _ := n.Client.Ring(n.TB.Context(), "")
-			return len(res.GetRing().GetMembers()) == len(c)
-		})
+		ports = append(ports, n.Access.endpoint(n.URL))
+	}
+	if len(c) == 1 {
+		return // it may want a token for the next question
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if err := AwaitWholeRing(ctx, ports); err != nil {
+		tb.Fatal(err)
 	}
 }
 
@@ -173,12 +175,6 @@ func StartOrigin(tb testing.TB, h http.Handler) string {
 	return s.URL
 }
 
-// FreeAddress returns an unused host:port on loopback.
-func FreeAddress(tb testing.TB) string {
-	tb.Helper()
-	return "127.0.0.1:" + redistest.FreePort(tb)
-}
-
 // WriteFile writes a file into a temporary folder and returns its path.
 func WriteFile(tb testing.TB, name, text string) string {
 	tb.Helper()
@@ -197,16 +193,16 @@ func RewriteFile(tb testing.TB, path, text string) {
 	}
 }
 
-// Until waits for a condition for at most a minute. Its pauses grow, which leaves the CPU to the
-// servers.
+// patience is the longest wait of a test for one thing.
+const patience = time.Minute
+
+// Until waits for a condition for at most a minute.
 func Until(tb testing.TB, what string, condition func() bool) {
 	tb.Helper()
-	end := time.After(time.Minute)
-	for pause := time.Millisecond; !condition(); pause = min(2*pause, 100*time.Millisecond) {
-		select {
-		case <-time.After(pause):
-		case <-end:
-			tb.Fatal("timed out waiting until " + what)
-		}
+	// The context of the test has ended when its cleanups run.
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if !Await(ctx, 100*time.Millisecond, condition) {
+		tb.Fatal("timed out waiting until " + what)
 	}
 }

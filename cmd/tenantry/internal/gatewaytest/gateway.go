@@ -1,4 +1,4 @@
-package nodetest
+package gatewaytest
 
 import (
 	"cmp"
@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/net/websocket"
 
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
 )
@@ -25,7 +26,7 @@ type GuardedApp struct {
 	testing.TB
 
 	ProxyName  string
-	Node       *Process
+	Node       *nodetest.Process
 	app        string // URL; it repeats the headers that the gateway sets
 	ProxyToken string
 	Sign       func(claims map[string]any) string
@@ -49,18 +50,19 @@ func pageBlock(tb testing.TB, heading string) string {
 func StartGuardedApp(tb testing.TB, proxy string, changes ...string) *GuardedApp {
 	tb.Helper()
 	keysFile, sign := NewIssuer(tb)
-	keys := StartOrigin(tb, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	keys := nodetest.StartOrigin(tb, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFile(w, r, keysFile)
 	}))
 	token, hash := tokens.Generate()
-	file := WriteFile(tb, "tokens.yaml", `tokens: [{name: proxy, tenants: ["*"], sha256: `+hash+"}]")
+	file := nodetest.WriteFile(tb, "tokens.yaml",
+		`tokens: [{name: proxy, tenants: ["*"], sha256: `+hash+"}]")
 	config := strings.NewReplacer("proxy: nginx", "proxy: "+proxy,
 		"https://login.example.com/.well-known/jwks.json", keys).
 		Replace(pageBlock(tb, "Configure the nodes"))
 	config = strings.NewReplacer(changes...).Replace(config)
 	config += fmt.Sprintf("kinds: {preset: crm-live}\nauth: {mode: tokens, tokens_file: %q}", file)
-	origin := StartOrigin(tb, samplewrapper.New(samplewrapper.Config{Tenants: 1}))
-	app := StartOrigin(tb, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	origin := nodetest.StartOrigin(tb, samplewrapper.New(samplewrapper.Config{Tenants: 1}))
+	app := nodetest.StartOrigin(tb, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") != "" {
 			websocket.Handler(func(c *websocket.Conn) { io.Copy(c, c) }).ServeHTTP(w, r)
 			return
@@ -75,8 +77,8 @@ func StartGuardedApp(tb testing.TB, proxy string, changes ...string) *GuardedApp
 			fmt.Fprint(w, strings.Join(r.Header.Values("Tenantry-"+name), "+"), "|")
 		}
 	}))
-	node := Rig{Origin: origin, Config: config}.Start(tb)
-	Until(tb, "the node has the keys", func() bool {
+	node := nodetest.Rig{Origin: origin, Config: config}.Start(tb)
+	nodetest.Until(tb, "the node has the keys", func() bool {
 		return !strings.Contains(node.Get("/readyz"), "gateway.jwt.jwks")
 	})
 	return &GuardedApp{tb, proxy, node, app, token, sign}
@@ -92,7 +94,7 @@ func (g *GuardedApp) Login(org any, user string) string {
 // StartProxy starts a proxy that asks the server at a URL. It returns the proxy's address.
 func (g *GuardedApp) StartProxy(gateway string) string {
 	g.Helper()
-	address, folder := FreeAddress(g), g.TempDir()
+	address, folder := nodetest.FreeAddress(g), g.TempDir()
 	name := strings.TrimPrefix(g.ProxyName, "ingress-")
 	block := pageBlock(g, name)
 	if g.ProxyName == "ingress-nginx" { // a plain nginx that asks as the controller does
@@ -110,30 +112,32 @@ func (g *GuardedApp) StartProxy(gateway string) string {
 	case "nginx":
 		command = nginxCommand(g, folder, block)
 	case "caddy":
-		file := WriteFile(g, "Caddyfile", "{\n\tadmin off\n\tdefault_bind 127.0.0.1\n}\n"+block)
+		file := nodetest.WriteFile(g, "Caddyfile", "{\n\tadmin off\n\tdefault_bind 127.0.0.1\n}\n"+block)
 		command = []string{"caddy", "run", "--adapter", "caddyfile", "--config", file}
 	case "traefik":
 		command = []string{
 			"traefik", "--global.checkNewVersion=false", "--entryPoints.web.address=" + address,
-			"--providers.file.filename=" + WriteFile(g, "dynamic.yml", block),
+			"--providers.file.filename=" + nodetest.WriteFile(g, "dynamic.yml", block),
 		}
 	}
-	Spawn(g, []string{"XDG_CONFIG_HOME=" + folder, "XDG_DATA_HOME=" + filepath.Join(folder, "data")},
-		command...)
-	Until(g, name+" serves", func() bool { return Answers("http://" + address + "/public/") })
+	env := []string{"XDG_CONFIG_HOME=" + folder, "XDG_DATA_HOME=" + filepath.Join(folder, "data")}
+	nodetest.Spawn(g, env, command...)
+	nodetest.Until(g, name+" serves", func() bool {
+		return nodetest.Answers("http://" + address + "/public/")
+	})
 	return address
 }
 
 // SpawnNginx starts nginx with the contents of its block http, and does not wait.
 func SpawnNginx(tb testing.TB, block string) {
-	Spawn(tb, nil, nginxCommand(tb, tb.TempDir(), block)...)
+	nodetest.Spawn(tb, nil, nginxCommand(tb, tb.TempDir(), block)...)
 }
 
 func nginxCommand(tb testing.TB, folder, block string) []string {
 	path, _ := exec.LookPath("nginx")
 	return []string{
 		cmp.Or(path, "/usr/sbin/nginx"), "-p", folder, "-e", "stderr", "-c",
-		WriteFile(tb, "nginx.conf", "daemon off; master_process off; pid pid; events {}\n"+
+		nodetest.WriteFile(tb, "nginx.conf", "daemon off; master_process off; pid pid; events {}\n"+
 			"http { access_log off; client_body_temp_path body; proxy_temp_path proxy;\n"+
 			"fastcgi_temp_path f; uwsgi_temp_path u; scgi_temp_path s;\n"+block+"}"),
 	}

@@ -1,4 +1,4 @@
-package nodetest
+package gatewaytest
 
 import (
 	"crypto/ecdsa"
@@ -10,6 +10,8 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
 // NewIssuer returns the file with a public key, and a function that signs tokens for an hour.
@@ -27,7 +29,7 @@ func NewIssuer(tb testing.TB) (keys string, sign func(claims map[string]any) str
 	if err != nil {
 		tb.Fatal(err)
 	}
-	keys = WriteFile(tb, "keys.json", fmt.Sprintf(`{"keys":[%s]}`, public))
+	keys = nodetest.WriteFile(tb, "keys.json", fmt.Sprintf(`{"keys":[%s]}`, public))
 	return keys, func(claims map[string]any) string {
 		claims["exp"] = time.Now().Add(time.Hour).Unix()
 		token, err := jwt.Signed(signer).Claims(claims).Serialize()

@@ -1,6 +1,6 @@
-package testbed
+package nodetest
 
 import "syscall"
 
-// noOrphan makes the kernel kill a process when chaos dies.
+// noOrphan makes the kernel kill a process when its parent dies.
 func noOrphan() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

@@ -1,9 +1,8 @@
 package nodetest
 
 import (
+	"context"
 	"crypto/tls"
-	"fmt"
-	"io"
 	"net/http"
 	"testing"
 	"time"
@@ -59,25 +58,16 @@ func (a Access) NewClient(tb testing.TB, cfg client.Config) *client.Client {
 
 // Fetch is [Fetch] for a protected port.
 func (a Access) Fetch(url string) (string, error) {
-	req, err := http.NewRequest(http.MethodGet, url, nil)
-	if err != nil {
-		return "", err
+	return a.endpoint(url).Get(context.Background(), "")
+}
+
+// endpoint returns a port with a client that leaves no connection open.
+func (a Access) endpoint(url string) Endpoint {
+	transport := &TokenTransport{
+		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: a.TLS},
+		Token:     func() string { return a.Token },
 	}
-	if a.Token != "" {
-		req.Header.Set("Authorization", "Bearer "+a.Token)
-	}
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: a.TLS}
-	c := &http.Client{Transport: transport, Timeout: time.Minute}
-	res, err := c.Do(req)
-	if err != nil {
-		return "", err
-	}
-	defer res.Body.Close()
-	body, err := io.ReadAll(res.Body)
-	if err == nil && res.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s: %s", url, res.Status, body)
-	}
-	return string(body), err
+	return Endpoint{URL: url, Client: &http.Client{Transport: transport, Timeout: patience}}
 }
 
 // Answers reports whether a page has status 200.
