@@ -97,6 +97,7 @@ linters:
           allow: # these import nothing of the product
             - github.com/tenantry/tenantry/cache/dns
             - github.com/tenantry/tenantry/cache/realtime
+            - github.com/tenantry/tenantry/cache/usertext
           deny:
             - *no-cmd
             - *no-rpc
@@ -184,6 +185,7 @@ linters:
             - connectrpc.com/connect
             - github.com/cespare/xxhash/v2
             - github.com/tenantry/tenantry/cache/realtime
+            - github.com/tenantry/tenantry/cache/usertext
             - github.com/tenantry/tenantry/proto/gen/tenantry
             - github.com/tenantry/tenantry/rpc/client
             - github.com/tenantry/tenantry/rpc/internal/decision

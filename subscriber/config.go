@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/tenantry/tenantry/cache/dns"
+	"github.com/tenantry/tenantry/cache/usertext"
 )
 
 // Mode says how to find the servers of the bus.
@@ -226,7 +227,7 @@ func (c Config) credentials(context.Context) (username, password string, err err
 	if err != nil {
 		return "", "", fmt.Errorf("read the password of the bus: %w", err)
 	}
-	return c.Username, strings.TrimSpace(strings.TrimPrefix(string(text), "\ufeff")), nil
+	return c.Username, strings.TrimSpace(string(usertext.UTF8(text))), nil
 }
 
 func (c Config) dial(ctx context.Context, address string) (net.Conn, error) {

@@ -239,7 +239,8 @@ func TestRedisTLSAndUser(t *testing.T) {
 	waitFor(t, "WRONGPASS in the status", func() bool {
 		return strings.Contains(fmt.Sprint(s.Status()[0].Err), "WRONGPASS")
 	})
-	if err := os.WriteFile(cfg.PasswordFile, []byte("secret\n"), 0o600); err != nil {
+	const inUTF16 = "\xff\xfes\x00e\x00c\x00r\x00e\x00t\x00\r\x00\n\x00" // as PowerShell writes it
+	if err := os.WriteFile(cfg.PasswordFile, []byte(inUTF16), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	h.awaitLine(t, "confirmed a")

@@ -18,9 +18,9 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/endpoint"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
@@ -114,7 +114,7 @@ func (f *clientFlags) checkServer() error {
 
 // config reads the token and the certificates.
 func (f *clientFlags) config() (cfg client.Config, err error) {
-	token := config.Secret(cmp.Or(typed.Line(f.token), f.env.get("TENANTRY_TOKEN")))
+	token := config.Secret(cmp.Or(usertext.Line(f.token), f.env.get("TENANTRY_TOKEN")))
 	text, err := config.BearerToken(token, config.File(f.tokenFile))
 	if err != nil {
 		return cfg, fmt.Errorf("cannot use the token: %w", err)

@@ -4,7 +4,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
+	"github.com/tenantry/tenantry/cache/usertext"
 )
 
 // environment connects a command to the variables and signals of its process.
@@ -21,7 +21,7 @@ type environment struct {
 func (e environment) get(name string) string {
 	for _, variable := range e.variables {
 		if value, ok := strings.CutPrefix(variable, name+"="); ok {
-			return typed.Line(value)
+			return usertext.Line(value)
 		}
 	}
 	return ""
@@ -33,7 +33,7 @@ func trimLibpqVariables() {
 	for _, variable := range os.Environ() {
 		name, value, _ := strings.Cut(variable, "=")
 		if strings.HasPrefix(name, "PG") {
-			_ = os.Setenv(name, typed.Line(value)) // both come from the environment, so they are valid
+			_ = os.Setenv(name, usertext.Line(value)) // both come from the environment, so they are valid
 		}
 	}
 }

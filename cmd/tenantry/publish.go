@@ -13,9 +13,9 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/spf13/cobra"
 
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/publish"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/node"
 	"github.com/tenantry/tenantry/subscriber"
@@ -206,7 +206,7 @@ func readData(in io.Reader, flag, file string) ([]byte, error) {
 	case len(data) > maxData:
 		return nil, errors.New("more than 64 MiB of events: split them")
 	}
-	return typed.UTF8(data), nil
+	return usertext.UTF8(data), nil
 }
 
 // inputName names a file of readData in messages.

@@ -15,6 +15,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/rpc/client/internal/session"
 )
 
@@ -62,13 +63,11 @@ func newNodes(config *Config) (*nodes, error) {
 // tokenFunc is the type of [Config.Token].
 type tokenFunc func(context.Context) (string, error)
 
-// withoutLineEnd removes what editors and shells add to a token: a byte order mark, and line ends
-// at the end. The command tenantry has the same rule for its secrets.
+// withoutLineEnd removes what editors and shells add to a token.
 func withoutLineEnd(get tokenFunc) tokenFunc {
 	return func(ctx context.Context) (string, error) {
 		token, err := get(ctx)
-		token = strings.TrimPrefix(token, "\ufeff")
-		return strings.TrimRight(token, "\r\n"), err
+		return usertext.Line(token), err
 	}
 }
 

@@ -3,8 +3,8 @@ package resp
 import (
 	"context"
 	"net/http"
-	"strings"
 
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
@@ -32,7 +32,7 @@ func (c *caller) isKnown() bool { return c.check() == nil }
 // identify finds the caller by a token. Without a token, a client certificate can identify it. The
 // connection ends soon after the caller has lost a permission.
 func (c *caller) identify(token string) error {
-	token = strings.TrimRight(token, "\r\n") // as one from a Kubernetes Secret may end
+	token = usertext.Line(token) // one from a Kubernetes Secret may end with a newline
 	header := http.Header{}
 	if token != "" {
 		header["Authorization"] = []string{"Bearer " + token}

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/tokens"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
@@ -82,7 +83,7 @@ func (f FileOrURL) Keys() (*auth.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	data = typed.UTF8(data)
+	data = usertext.UTF8(data)
 	if err := typed.CheckJSON(string(f), 1, data); err != nil {
 		return nil, err
 	}

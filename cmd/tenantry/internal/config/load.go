@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
@@ -138,9 +139,9 @@ func split(environ []string) map[string]string {
 	return set
 }
 
-// withoutLineEnd applies [typed.Line] to the value of a variable, if that is one line of text.
+// withoutLineEnd applies [usertext.Line] to the value of a variable, if that is one line of text.
 func withoutLineEnd(value string) string {
-	line := typed.Line(value)
+	line := usertext.Line(value)
 	switch {
 	case line == "": // as an empty text, it could turn off a protection such as tls.cert
 		return value
@@ -237,7 +238,7 @@ func secret(s Secret, file File) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if err := s.UnmarshalText(typed.UTF8(data)); err != nil {
+		if err := s.UnmarshalText(usertext.UTF8(data)); err != nil {
 			return "", fmt.Errorf("%s %w", file, err)
 		}
 		if s == "" {

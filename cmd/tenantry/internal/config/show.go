@@ -17,6 +17,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
@@ -251,7 +252,7 @@ type Secret string
 // UnmarshalText implements [encoding.TextUnmarshaler]. It removes what editors and shells add: a
 // byte order mark, and line ends at the end.
 func (s *Secret) UnmarshalText(text []byte) error {
-	line := typed.Line(string(text))
+	line := usertext.Line(string(text))
 	if strings.ContainsFunc(line, unicode.IsControl) {
 		return errors.New("has a line end or another control character; a secret is one line")
 	}
@@ -285,7 +286,7 @@ var errGossipKey = errors.New("is not a key; write 16, 24, or 32 bytes in base64
 
 // UnmarshalText implements [encoding.TextUnmarshaler].
 func (k *GossipKey) UnmarshalText(text []byte) error {
-	text = bytes.TrimSpace(bytes.TrimPrefix(text, []byte("\ufeff")))
+	text = bytes.TrimSpace(usertext.UTF8(text))
 	raw, err := base64.StdEncoding.Strict().DecodeString(string(text))
 	if err != nil || len(raw) != 16 && len(raw) != 24 && len(raw) != 32 {
 		return errGossipKey

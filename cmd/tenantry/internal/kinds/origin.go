@@ -15,8 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 	"github.com/tenantry/tenantry/subscriber/rawjson"
 )
 
@@ -112,7 +112,7 @@ func (h Header) Value() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		text = strings.TrimRight(string(typed.UTF8(data)), "\r\n")
+		text = usertext.Line(string(usertext.UTF8(data)))
 	}
 	visible := func(c rune) bool { return c >= ' ' && c != 0x7f || c == '\t' }
 	if text == "" || len(text) > maxHeader || strings.TrimSpace(text) != text ||

@@ -16,6 +16,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
@@ -39,12 +40,11 @@ func (r *Report) parse(data []byte) *yaml.Node {
 			maxBytes))
 		return nil
 	}
-	text := strings.ReplaceAll(string(typed.UTF8(data)), "\r\n", "\n") // or the parser loses comments
+	text := string(usertext.UTF8(data))
+	text = strings.ReplaceAll(text, "\r\n", "\n") // or the parser loses comments
 	docs, err := documents(text)
 	if err != nil {
-		if !r.blameSlips(text, err) {
-			r.syntax(err)
-		}
+		r.syntax(text, err)
 		return nil
 	}
 	r.text = text
@@ -78,13 +78,29 @@ func documents(text string) (all []*yaml.Node, _ error) {
 // yamlLine matches the errors of the YAML parser.
 var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?s:(.*))$`)
 
-func (r *Report) syntax(err error) {
-	p, text := place{name: r.source}, err.Error()
-	if m := yamlLine.FindStringSubmatch(text); m != nil {
+// syntax reports an error of the parser, or the slips that may have caused it. A slip in another
+// line may be innocent, so the parser's message stays with the first one.
+func (r *Report) syntax(text string, err error) {
+	p, message := place{name: r.source}, err.Error()
+	if m := yamlLine.FindStringSubmatch(message); m != nil {
 		p.line, _ = strconv.Atoi(m[1])
-		text = m[2]
+		message = m[2]
 	}
-	r.add(p, "", "not YAML: "+text)
+	for _, s := range findSlips(text) {
+		isFirst := len(r.problems) == 0
+		// An earlier slip may have ended a block of text, whose commas are right.
+		if s.inBlock || (s.cause == trailingComma && !isFirst) {
+			continue
+		}
+		problem := "has " + s.cause
+		if isFirst && s.line != p.line {
+			problem += " (" + err.Error() + ")"
+		}
+		r.add(place{name: r.source, line: s.line}, "", problem)
+	}
+	if len(r.problems) == 0 {
+		r.add(p, "", "not YAML: "+message)
+	}
 }
 
 // walk decodes a node into v. The tag belongs to the field of v.

@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
+	"github.com/tenantry/tenantry/cache/usertext"
 )
 
 // Edit is a new value for a key in the text of a file.
@@ -29,10 +29,10 @@ type Edit struct {
 var ErrLayout = errors.New("the layout of the file has no place for it")
 
 // IsJSON reports whether a file is JSON, which can have no comments.
-func IsJSON(data []byte) bool { return json.Valid(typed.UTF8(data)) }
+func IsJSON(data []byte) bool { return json.Valid(usertext.UTF8(data)) }
 
-// Apply returns a file with the new value. All other text stays as it is, and so do the encoding
-// and the ending of each line. JSON stays JSON.
+// Apply returns a file with the new value, in UTF-8. All other text stays as it is, and so does
+// the ending of each line. JSON stays JSON.
 func (e Edit) Apply(data []byte) ([]byte, error) {
 	before := Parse("", data).Root
 	l := newLayout(data, e.Parent(before))
@@ -41,7 +41,7 @@ func (e Edit) Apply(data []byte) ([]byte, error) {
 		return nil, ErrLayout
 	}
 	text = strings.ReplaceAll(text, "\n", l.breakNear(start))
-	result := typed.EncodeLike(data, l.text[:start]+text+l.text[end:])
+	result := []byte(l.text[:start] + text + l.text[end:])
 
 	after := Parse("", result).Root
 	if !equalNodes(Member(e.Parent(after), e.Key), e.value()) {

@@ -7,7 +7,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
 func inP(root *yaml.Node) *yaml.Node { return strictyaml.Member(root, "p") }
@@ -50,15 +49,15 @@ func TestEditAddsAMapping(t *testing.T) {
 }
 
 func TestEditKeepsTheFormat(t *testing.T) {
-	utf16 := func(text string) string { return string(typed.EncodeLike([]byte("\xff\xfe"), text)) }
 	expectEdits(t, setMapping, map[string]string{
-		"\ufeffp:\r\n q: x\r\n": "\ufeffp:\r\n q: x\r\n t:\r\n   # why\r\n   a: {}\r\n",
+		"\ufeffp:\r\n q: x\r\n": "p:\r\n q: x\r\n t:\r\n   # why\r\n   a: {}\r\n",
 		"p:\r\n q: x\nz: 1\r\n": "p:\r\n q: x\n t:\n   # why\n   a: {}\nz: 1\r\n",
 		"z: 1\np:\r\n q: x":     "z: 1\np:\r\n q: x\r\n t:\r\n   # why\r\n   a: {}",
 		"p:\r q: x\r":           "p:\r q: x\r t:\r   # why\r   a: {}\r",
-		utf16("p:\n q: é\n"):    utf16("p:\n q: é\n t:\n   # why\n   a: {}\n"),
 
-		"\ufeff" + `{"p":{"q":"\"}"}}`:      "\ufeff" + `{"p":{"q":"\"}", "t": {"a": {}}}}`,
+		"\xfe\xff\x00p\x00:\x00\n\x00 \x00q\x00:\x00 \x00\xe9": "p:\n q: é\n t:\n   # why\n   a: {}",
+
+		"\ufeff" + `{"p":{"q":"\"}"}}`:      `{"p":{"q":"\"}", "t": {"a": {}}}}`,
 		`{"p":{"t":{"b":{"c":"}"}},"q":1}}`: `{"p":{"t": {"a": {}},"q":1}}`,
 		"{\"p\": {\n\t\"q\": 1\n}}":         "{\"p\": {\n\t\"q\": 1,\n\t\"t\": {\n\t\t\"a\": {}\n\t}\n}}",
 	})
@@ -115,7 +114,7 @@ func FuzzEdit(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		isJSON := strictyaml.IsJSON([]byte(text))
 		got, err := setMapping(text)
-		if err == nil && !isJSON && !bytes.Contains(typed.UTF8(got), []byte("# why")) {
+		if err == nil && !isJSON && !bytes.Contains(got, []byte("# why")) {
 			t.Errorf("%q lacks the comment", got)
 		}
 		if err == nil {

@@ -195,7 +195,7 @@ func (r *Report) Override(key Key, variable, text string) {
 		sub.walk(plainText(text), key.Value, key.Path, key.Tag)
 	}
 	r.places[key.Path] = place{name: variable}
-	if cause, _ := slipIn(text, text, true); cause != "" && len(sub.problems) > 0 {
+	if cause := slipIn(text, true); cause != "" && len(sub.problems) > 0 {
 		r.add(place{name: variable}, key.Path, "has "+cause)
 	}
 	for _, m := range sub.problems {

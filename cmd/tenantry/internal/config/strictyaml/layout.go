@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
+	"github.com/tenantry/tenantry/cache/usertext"
 )
 
 // layout finds the members of a mapping in the text of its file. The parser tells only where a node
@@ -28,7 +28,7 @@ type textLine struct{ start, end int }
 var lineBreak = regexp.MustCompile("\r\n|[\r\n\u0085\u2028\u2029]")
 
 func newLayout(data []byte, parent *yaml.Node) *layout {
-	l := &layout{text: string(typed.UTF8(data)), parent: parent, isJSON: IsJSON(data)}
+	l := &layout{text: string(usertext.UTF8(data)), parent: parent, isJSON: IsJSON(data)}
 	start := 0
 	for _, found := range lineBreak.FindAllStringIndex(l.text, -1) {
 		l.lines = append(l.lines, textLine{start, found[0]})

@@ -5,9 +5,9 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/tenantry/tenantry/cache/usertext"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/atomicfile"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/strictyaml"
-	"github.com/tenantry/tenantry/cmd/tenantry/internal/config/typed"
 )
 
 // Entry returns the token as an element of the list in the file. Each line begins with indent.
@@ -21,7 +21,7 @@ func (t *Token) Entry(indent string) string {
 // Append adds a token to a file, and keeps its text.
 func Append(file string, t *Token) error {
 	return atomicfile.Edit(file, func(old []byte) ([]byte, error) {
-		text, err := insert(file, string(typed.UTF8(old)), t)
+		text, err := insert(file, string(usertext.UTF8(old)), t)
 		return []byte(text), err
 	})
 }

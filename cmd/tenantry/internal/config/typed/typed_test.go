@@ -64,28 +64,20 @@ func TestValuesRoundTrip(t *testing.T) {
 	})
 }
 
-func TestUTF8(t *testing.T) {
-	for _, text := range []string{"é1", "\ufeffé1", "\xff\xfe\xe9\x001\x00", "\xfe\xff\x00\xe9\x001"} {
-		if got := string(UTF8([]byte(text))); got != "é1" {
-			t.Errorf("%q: got %q", text, got)
-		}
-	}
-}
-
 func TestCheckJSON(t *testing.T) {
 	for text, want := range map[string]string{
 		"{\n\"a\": {\"b\": 3,}\n}": "f:2: not JSON: a trailing comma",
 		"[\n1,\r\n\r\n]":           "f:2: not JSON: a trailing comma",
-		"{},\n":                    "f:1: not JSON: a trailing comma",
+		"{},\n":                    "f:1: not JSON: invalid character ','",
 		"{\n\u00a0\"a\": 1}":       "f:2: not JSON: a no-break space",
 		"{\n“a”: 1}":               "f:2: not JSON: a typographic quote",
-		"{'a': 1}":                 "f:1: not JSON: a single quote",
-		"{\n\"a\": \"\t\"}":        "f:2: not JSON: a tab",
-		"{\n// b\n}":               "f:2: not JSON: a comment",
+		"{'a': 1}":                 `f:1: not JSON: invalid character '\''`,
+		"{\n\"a\": \"\t\"}":        `f:2: not JSON: invalid character '\t'`,
+		"{\n// b\n}":               "f:2: not JSON: invalid character '/'",
 		"{\n\"a\": \"\xe9\"}":      "f:2: not JSON: a character that is not UTF-8",
-		"{\n\"a\": 1\n":            "f:2: not JSON: the text ends early",
+		"{\n\"a\": 1\n":            "f:2: not JSON: unexpected end",
 		"{\n\"a\": True}":          "f:2: not JSON: invalid character 'T'",
-		"\n":                       "f:1: not JSON: the text is empty",
+		"\n":                       "f:1: not JSON: unexpected end",
 		"{\t\"a\": \"\u00a0,}\"}":  "<nil>",
 	} {
 		if got := fmt.Sprint(CheckJSON("f", 1, []byte(text))); !strings.HasPrefix(got, want) {
@@ -109,7 +101,7 @@ func FuzzTyped(f *testing.F) {
 		if want, err := time.Parse(time.RFC3339, text); err == nil && !at.Equal(want) {
 			t.Errorf("got %v, want %v", at, want)
 		}
-		data := UTF8([]byte(text))
+		data := []byte(text)
 		if err := CheckJSON("f", 1, data); (err == nil) != (json.Valid(data) && utf8.Valid(data)) {
 			t.Errorf("CheckJSON: %v", err)
 		}

@@ -126,10 +126,3 @@ func Time(text string) (time.Time, error) {
 	}
 	return time.Time{}, fmt.Errorf("%.40q is not a time; write one such as 2027-06-30T00:00:00Z", text)
 }
-
-// Line removes what editors and shells add to a line: a byte order mark, and line ends at the end.
-// Spaces stay, because a password may end with one.
-func Line(text string) string {
-	text = strings.TrimPrefix(text, "\ufeff")
-	return strings.TrimRight(text, "\r\n")
-}

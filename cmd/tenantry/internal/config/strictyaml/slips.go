@@ -15,31 +15,64 @@ import (
 // A slip is a typing mistake that is hard to see, such as a tab or a no-break space. The parser
 // reports its consequences, often on another line. A slip alone does not make a file invalid.
 type slip struct {
-	line   int
-	cause  string
-	mended string // the line without the slip
+	line  int
+	cause string
+	// inBlock is set within a block of text, such as a query, where the parser accepts the slip.
+	inBlock bool
 }
+
+const trailingComma = "a trailing comma; remove it"
 
 var (
 	quotedOrComment = regexp.MustCompile(`"(\\.|[^"\\])*"|'[^']*'|(^|\s)#.*`)
 	tabIndent       = regexp.MustCompile(`^[ -]*\t`)
 	bareStar        = regexp.MustCompile(`([\[,] *|[:-] +)\*( *[],}]|$)`)
-	bareVariable    = regexp.MustCompile(`:?\$\{\w+}`)
+	blockStart      = regexp.MustCompile(`[:-] +[|>][-+\d]*$`)
 )
 
 // findSlips returns the first slip of each line.
-func findSlips(lines []string) (all []slip) {
-	depth := 0 // of brackets, within which lines may end with commas
-	for i, line := range lines {
+func findSlips(text string) (all []slip) {
+	depth := 0 // of brackets, within which lines may begin with tabs and end with commas
+	var b block
+	for i, line := range strings.Split(text, "\n") {
 		code := strings.TrimRight(quotedOrComment.ReplaceAllStringFunc(line, withoutComment), " \t\r")
+		inBlock := b.advance(line, code)
+		beginsInBrackets := depth > 0
 		for _, c := range quotedOrComment.ReplaceAllString(code, "") {
 			depth += strings.Count("[{(", string(c)) - strings.Count("]})", string(c))
 		}
-		if cause, mended := slipIn(line, code, depth > 0); cause != "" && len(all) < maxProblems {
-			all = append(all, slip{i + 1, cause, mended})
+		switch cause := slipIn(code, depth > 0); {
+		case !utf8.ValidString(line):
+			all = append(all, slip{i + 1, typed.NotUTF8, false})
+		case tabIndent.MatchString(line) && !beginsInBrackets:
+			all = append(all, slip{i + 1, "a tab in its indentation; indent with spaces", inBlock})
+		case cause != "":
+			all = append(all, slip{i + 1, cause, inBlock})
 		}
 	}
 	return all
+}
+
+// block follows the lines of a file into and out of its blocks of text.
+type block struct {
+	isOpen bool
+	indent int // 0 before the first line of a block
+}
+
+// advance takes the next line, and reports whether it is in a block.
+func (b *block) advance(line, code string) bool {
+	indent := len(line) - len(strings.TrimLeft(line, " "))
+	if indent == len(line) {
+		return b.isOpen
+	}
+	if b.isOpen && b.indent == 0 && line[indent] != '\t' {
+		b.indent = indent
+	}
+	if b.indent > 0 && indent >= b.indent {
+		return true
+	}
+	*b = block{isOpen: blockStart.MatchString(code)}
+	return false
 }
 
 func withoutComment(match string) string {
@@ -49,55 +82,27 @@ func withoutComment(match string) string {
 	return ""
 }
 
-// slipIn examines a line. Code is the line without its comment.
-func slipIn(line, code string, inBrackets bool) (cause, mended string) {
-	if !utf8.ValidString(line) {
-		return typed.NotUTF8, strings.ToValidUTF8(line, "?")
-	}
-	if tabIndent.MatchString(line) {
-		return "a tab in its indentation; indent with spaces", strings.ReplaceAll(line, "\t", "  ")
-	}
-	if strings.HasPrefix(line, "```") {
-		return typed.Fence, ""
-	}
-	if bareStar.MatchString(quotedOrComment.ReplaceAllString(code, "")) {
-		return `a * without quotes; write "*"`, bareStar.ReplaceAllString(code, `$1"*"$2`)
+// slipIn examines a line without its comment.
+func slipIn(code string, inBrackets bool) (cause string) {
+	if strings.HasPrefix(code, "```") {
+		return "a code fence of Markdown; remove the line"
 	}
 	unquoted := quotedOrComment.ReplaceAllString(code, "")
+	if bareStar.MatchString(unquoted) {
+		return `a * without quotes; write "*"`
+	}
 	if before, _, ok := strings.Cut(unquoted, "${"); ok && strings.ContainsAny(before, "[{") {
-		return `${NAME} within brackets, where it needs quotes; write "${NAME}" or ":${NAME}"`,
-			bareVariable.ReplaceAllString(code, "NAME")
+		return `${NAME} within brackets, where it needs quotes; write "${NAME}" or ":${NAME}"`
 	}
 	for _, c := range code {
-		if cause, plain := typed.Lookalike(c); cause != "" {
-			return cause, strings.ReplaceAll(line, string(c), plain)
+		if cause := typed.Lookalike(c); cause != "" {
+			return cause
 		}
 	}
-	if mended, ok := strings.CutSuffix(code, ","); ok && !inBrackets {
-		return "a trailing comma; remove it", mended
+	if strings.HasSuffix(code, ",") && !inBrackets {
+		return trailingComma
 	}
-	return "", line
-}
-
-// blameSlips reports the slips behind an error of the parser. It mends them one by one, and blames
-// those that change the error or stand in its line. It returns false if it blames none.
-func (r *Report) blameSlips(text string, err error) (blamed bool) {
-	lines := strings.Split(text, "\n")
-	slips := findSlips(lines)
-	tries := min(len(slips), 1+2*maxBytes/len(text)) // each one parses the file
-	for _, s := range slips[:tries] {
-		lines[s.line-1] = s.mended
-		_, after := documents(strings.Join(lines, "\n"))
-		named := strings.HasPrefix(err.Error(), fmt.Sprintf("yaml: line %d:", s.line))
-		if after == nil || after.Error() != err.Error() || named || s.cause == typed.NotUTF8 {
-			r.add(place{name: r.source, line: s.line}, "", "has "+s.cause)
-			blamed = true
-		}
-		if err = after; err == nil {
-			break
-		}
-	}
-	return blamed
+	return ""
 }
 
 // withSlips returns the problems, and the slips in their lines. A slip replaces the problems that
@@ -108,7 +113,7 @@ func (r *Report) withSlips() (all []Problem) {
 	for _, p := range r.problems {
 		places[p.Place] = true
 	}
-	for _, s := range findSlips(strings.Split(r.text, "\n")) {
+	for _, s := range findSlips(r.text) {
 		if at := (place{name: r.source, line: s.line}).String(); places[at] {
 			all = append(all, Problem{Place: at, Text: "has " + s.cause, order: s.line})
 			slipped[at] = true
@@ -145,7 +150,7 @@ func (d Document) Slips() (all []string) {
 		case n.Style == 0:
 			// Literals within an expression may have any character.
 			code := quotedOrComment.ReplaceAllString(n.Value, `""`)
-			if cause, _ := slipIn(code, code, false); cause != "" {
+			if cause := slipIn(code, false); cause != "" {
 				all = append(all, printable(fmt.Sprintf("%s: %s: has %s, or put the value in quotes",
 					d.placeOf(n), key, cause)))
 			}
