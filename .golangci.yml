@@ -331,10 +331,6 @@ linters:
       - path: _test\.go$
         linters: [staticcheck]
         text: SA1004
-      # Deprecated names keep their tests.
-      - path: _test\.go$
-        linters: [staticcheck]
-        text: 'SA1019: .*tenantry/cache\.Tenant\)\.Load '
       # The table of states repeats their names.
       - path: ^cache/doc\.go$
         linters: [dupword]

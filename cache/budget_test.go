@@ -201,7 +201,7 @@ func TestChargesAreExact(t *testing.T) {
 				}
 			},
 			"load": func(r *rapid.T) {
-				if err := tenant(r).Load(t.Context(), f.cost); err != nil {
+				if err := tenant(r).readList(t.Context(), f.cost); err != nil {
 					r.Fatal(err)
 				}
 			},

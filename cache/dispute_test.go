@@ -413,7 +413,6 @@ func checkingEvents(c *Config) {
 
 func TestRolledBackEventIsFound(t *testing.T) {
 	withOld(t, checkingEvents, func(f *fixture) {
-		f.cache.Follow(nil)
 		f.load()
 		f.set("k", "granted", 6)
 		f.wantSides(f.cost, "granted fresh event")
@@ -463,7 +462,7 @@ func TestOnlyAReadOfTheLeaderReplacesTheCheck(t *testing.T) {
 		"silent":        func(l *fixedLeader) { l.ok = false },
 		"in dispute":    func(l *fixedLeader) { l.answer.State = Provisional },
 		"not read yet":  func(l *fixedLeader) { l.answer.Source = SourceEvent },
-		"an older node": func(l *fixedLeader) { l.answer.Age = 3 * time.Second },
+		"read before":   func(l *fixedLeader) { l.answer.Age = 3 * time.Second },
 		"another value": func(l *fixedLeader) { l.answer.Value = []byte("old") },
 		"missed it":     func(l *fixedLeader) { l.answer.Version = 5 },
 	} {

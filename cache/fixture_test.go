@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/internal/demand"
 	"github.com/tenantry/tenantry/cache/internal/late"
 	"github.com/tenantry/tenantry/cache/internal/table"
 )
@@ -151,10 +152,30 @@ func (f *fixture) wantPeek(k *Kind, key, want string) {
 	}
 }
 
+// readList is [Tenant.Refresh] for a list that need not be due, as many due checks cause one. It
+// first waits for the list in flight.
+func (t *Tenant) readList(ctx context.Context, k *Kind) error {
+	for {
+		t.mu.Lock()
+		s := t.stores.ensure(k)
+		if s == nil {
+			t.mu.Unlock()
+			return nil
+		}
+		isOwn := s.list.fetch == nil
+		fetch := s.list.shareFetch(ctx, demand.Background, noWait)
+		t.mu.Unlock()
+		<-fetch.Done
+		if isOwn {
+			return fetch.Err
+		}
+	}
+}
+
 // load reads the list of costs.
 func (f *fixture) load() {
 	f.Helper()
-	if err := f.tenant.Load(f.Context(), f.cost); err != nil {
+	if err := f.tenant.readList(f.Context(), f.cost); err != nil {
 		f.Fatal(err)
 	}
 }

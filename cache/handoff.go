@@ -79,7 +79,7 @@ type ExportResult struct {
 	Kinds []*Kind
 	// Complete are the exported kinds that are complete.
 	Complete []CompleteKind
-	// Lists are the exported kinds whose list is current. An older node names none.
+	// Lists are the exported kinds whose list is current.
 	Lists []ExportedList
 	// Consistent reports whether there was no doubt since the fence. If there was one, none of the
 	// exported values is known to be current.

@@ -32,7 +32,7 @@ type onPage func(page int)
 const atEnd = -1
 
 // tryImport imports the tenant from another node, in pages of one entry.
-func (f *fixture) tryImport(from *fixture, hook onPage) ([]*Kind, time.Duration, error) {
+func (f *fixture) tryImport(from *fixture, hook onPage) error {
 	if hook == nil {
 		hook = func(int) {}
 	}
@@ -52,6 +52,9 @@ func (f *fixture) tryImport(from *fixture, hook onPage) ([]*Kind, time.Duration,
 		for i, k := range result.Complete {
 			result.Complete[i].Kind = kinds[k.Kind.ID]
 		}
+		for i, list := range result.Lists {
+			result.Lists[i].Kind = kinds[list.Kind.ID]
+		}
 		for i, k := range result.Kinds {
 			result.Kinds[i] = kinds[k.ID]
 		}
@@ -67,7 +70,7 @@ func (f *fixture) importFrom(from *fixture) {
 
 func (f *fixture) importWith(from *fixture, hook onPage) {
 	f.Helper()
-	if _, _, err := f.tryImport(from, hook); err != nil {
+	if err := f.tryImport(from, hook); err != nil {
 		f.Fatal(err)
 	}
 }
@@ -88,10 +91,10 @@ func TestHandoff(t *testing.T) {
 		from.set("e", "5", 5) // not confirmed
 		from.prove(9 * time.Second)
 		to.prove(0)
-		imported, oldest, err := to.tryImport(from, nil)
-		if len(imported) != 2 || oldest != 10*time.Second || err != nil {
-			t.Errorf("imported %d kinds, the oldest value is from %v ago, error %v; want 2 and 10s",
-				len(imported), oldest, err)
+		to.importFrom(from)
+		list := to.tenant.ListState(to.cost)
+		if age := to.cache.Now() - list.ReadAt; !list.Current || age != 10*time.Second {
+			t.Errorf("got %+v with an age of %v, want a current list from 10s ago", list, age)
 		}
 		to.prove(5 * time.Second)
 		to.want(to.cost, "a", "1 fresh memory")
@@ -236,7 +239,7 @@ func (f *fixture) importInterrupted(from *fixture, onPage func(page int) error) 
 		}
 		return from.tenant.Export(from.cache.cfg.Kinds, from.tenant.Generation(), 1, keepPage)
 	}
-	_, _, err := f.tenant.Import(f.Context(), kinds, pull)
+	err := f.tenant.Import(f.Context(), kinds, pull)
 	return err
 }
 
@@ -244,7 +247,7 @@ func TestImportThatOverflowsFails(t *testing.T) {
 	inPairBubble(t, nil, func(from, to *fixture) {
 		from.origin.put("cost", "a", doc("2", 2))
 		from.load()
-		_, _, err := to.tryImport(from, func(int) {
+		err := to.tryImport(from, func(int) {
 			for i := range lists.MaxChanged + 1 {
 				to.set(fmt.Sprint("k", i), "1", 1)
 			}
@@ -413,10 +416,10 @@ func TestConcurrentHandoffs(t *testing.T) {
 	for _, pair := range [][2]*fixture{{a, b}, {b, a}} {
 		to, from := pair[0], pair[1]
 		to.subscribe()
-		repeat(func() { _, _, _ = to.tryImport(from, nil) })
+		repeat(func() { _ = to.tryImport(from, nil) })
 		repeat(to.useRandomEntry)
 		repeat(to.useRandomEntry)
-		repeat(func() { _ = to.tenant.Load(to.Context(), to.cost) })
+		repeat(func() { _ = to.tenant.readList(to.Context(), to.cost) })
 		repeat(func() {
 			<-time.After(10 * time.Millisecond) // sleep: the others never block, so a bubble would stand
 			to.disturb()

@@ -29,10 +29,6 @@ type importTarget struct {
 	current []*entry
 	// renewals replace entries that are current here too, but only after a consistent export.
 	renewals []renewal
-	// oldest is the highest age of the exporter's current entries.
-	oldest time.Duration
-	// isEarly is set if one of them needs a second read.
-	isEarly bool
 	// keepsOwn is set if the exporter's list is no better than the last one of this node.
 	keepsOwn bool
 }
@@ -43,14 +39,11 @@ type renewal struct{ old, next *entry }
 // events. Pull requests the export, passes each page to keep, and returns the result of the export.
 // If the export fails or is not consistent, none of its entries is known to be current.
 //
-// Import returns the kinds that are now as current as on the other node, and the age of their
-// oldest value. If the export was not consistent, it returns no kinds. It leaves out the kinds
-// whose list this node is reading with [Tenant.Refresh] or for a miss.
+// It leaves out the kinds whose list this node is reading with [Tenant.Refresh] or for a miss.
 //
 // Errors: [ErrOverflow] if too many events arrived, [ErrClosed], or the error of pull or ctx.
 func (t *Tenant) Import(ctx context.Context, kinds []*Kind,
-	pull func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error),
-) (imported []*Kind, oldest time.Duration, err error) {
+	pull func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error)) error {
 	i := &importJob{tenant: t, targets: make(map[*Kind]*importTarget)}
 	if err := i.begin(ctx, kinds); err != nil {
 		return i.end(ExportResult{}, err)
@@ -105,9 +98,6 @@ func (i *importTarget) addEntry(x *ExportedEntry) {
 	i.Keys[x.Key] = true
 	old := i.store.table.Get(x.Key)
 	acceptable := i.checkClaim(old, x)
-	if x.Current {
-		i.oldest, i.isEarly = max(i.oldest, x.Age), i.isEarly || x.Unsettled
-	}
 	switch {
 	case !acceptable:
 		return
@@ -358,8 +348,7 @@ func (i *importTarget) isDistrusted(age time.Duration) bool {
 
 // end ends the loads. If the export was consistent, its current entries are now known to be current
 // here, too.
-func (i *importJob) end(end ExportResult,
-	err error) (imported []*Kind, oldest time.Duration, _ error) {
+func (i *importJob) end(end ExportResult, err error) error {
 	i.tenant.mu.Lock()
 	defer i.tenant.mu.Unlock()
 	for _, target := range i.targets {
@@ -367,17 +356,15 @@ func (i *importJob) end(end ExportResult,
 		err = cmp.Or(err, target.check())
 	}
 	if err != nil || !end.Consistent {
-		return nil, 0, err
+		return err
 	}
 	for _, target := range i.targets {
 		target.verifyCurrent()
 		target.renew()
 	}
-	for _, k := range end.Kinds {
-		target := i.targets[k]
-		if target != nil && !target.isDistrusted(target.exportedList(&end).Age) {
-			imported = append(imported, k)
-			target.adoptSchedule(&end)
+	for _, list := range end.Lists {
+		if target := i.targets[list.Kind]; target != nil && !target.isDistrusted(list.Age) {
+			target.adoptSchedule(list)
 		}
 	}
 	for _, k := range end.Complete {
@@ -385,10 +372,7 @@ func (i *importJob) end(end ExportResult,
 			target.finishComplete(k)
 		}
 	}
-	for _, k := range imported {
-		oldest = max(oldest, i.targets[k].oldest)
-	}
-	return imported, oldest, nil
+	return nil
 }
 
 // sameList is about the error of an age that has traveled between two nodes.
@@ -396,12 +380,11 @@ const sameList = 100 * time.Millisecond
 
 // adoptSchedule takes over the time of the exporter's list and of its second read. So this node
 // reads the list in time if the exporter dies.
-func (i *importTarget) adoptSchedule(end *ExportResult) {
+func (i *importTarget) adoptSchedule(list ExportedList) {
 	s := i.store
 	if !s.kind.Listed {
 		return
 	}
-	list := i.exportedList(end)
 	var secondAt instant
 	if list.Unsettled && s.lag().MaxLag > 0 {
 		secondAt = s.now().Add(min(list.SettlesIn, s.lag().MaxLag))
@@ -415,23 +398,6 @@ func (i *importTarget) adoptSchedule(end *ExportResult) {
 	s.list.NoteListed(i.Sent.Generation, start, secondAt, nil)
 	// The exporter may only have had a 304.
 	s.list.Growth.Reset(!s.kind.Bulk && i.isWhole())
-}
-
-// exportedList returns the schedule of the kind. For an older exporter it follows from the entries.
-func (i *importTarget) exportedList(end *ExportResult) ExportedList {
-	k := i.store.kind
-	for _, list := range end.Lists {
-		if list.Kind == k {
-			return list
-		}
-	}
-	list := ExportedList{Age: i.oldest, Unsettled: i.isEarly, SettlesIn: i.store.lag().MaxLag}
-	for _, complete := range end.Complete {
-		if complete.Kind == k {
-			list.Age, list.Unsettled = complete.Age, complete.Unsettled
-		}
-	}
-	return list
 }
 
 // verifyCurrent verifies the entries that the exporter knows to be current. It skips those that
@@ -457,7 +423,6 @@ func (i *importTarget) verify(e *entry) {
 // list read.
 func (i *importTarget) finishComplete(k CompleteKind) {
 	s, verified := i.store, i.agedStart(k.Age)
-	i.oldest = k.Age
 	own := s.table.Rest()
 	hasOwn := own != nil && own.Generation == i.Sent.Generation
 	// An early list needs a second read, and may lack an item whose claim did not fit here.

@@ -33,11 +33,8 @@ func TestLaterReadBeatsAnImport(t *testing.T) {
 				to.wantPeek(to.cost, "a", "2 fresh memory")
 				to.prove(5 * time.Second)
 				to.wantPeek(to.cost, "a", "nothing")
-				calls := 0
-				more, err := to.tenant.Revalidate(to.Context(), 1, countCalls(&calls, nil))
-				if more || err != nil {
-					t.Errorf("got more %v and the error %v, want one entry to revalidate", more, err)
-				}
+				to.tenant.PlanRevalidation()
+				synctest.Wait()
 				to.wantPeek(to.cost, "a", "2 fresh memory")
 			})
 		})
@@ -61,7 +58,7 @@ func TestVersionGoesBackDuringALoad(t *testing.T) {
 		},
 		"a list": func(_, to *fixture) {
 			to.origin.put("cost", "a", doc("old", 7))
-			to.origin.delay(2 * time.Second)
+			to.origin.delay(1900 * time.Millisecond)
 			var loading sync.WaitGroup
 			loading.Go(to.load)
 			time.Sleep(500 * time.Millisecond)
@@ -211,7 +208,7 @@ func TestImportOfAFloorInDoubt(t *testing.T) {
 		pull := func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error) {
 			return ExportResult{}, keep(f.cost, []ExportedEntry{stub})
 		}
-		if _, _, err := f.tenant.Import(f.Context(), f.cache.cfg.Kinds, pull); err != nil {
+		if err := f.tenant.Import(f.Context(), f.cache.cfg.Kinds, pull); err != nil {
 			t.Fatal(err)
 		}
 		f.want(f.cost, "a", "*cache.UnavailableError")
@@ -312,7 +309,7 @@ func TestWaitingImportHonorsItsContext(t *testing.T) {
 		pull := func(func(*Kind, []ExportedEntry) error) (ExportResult, error) {
 			var running sync.WaitGroup
 			running.Go(func() {
-				_, _, waiting = to.tenant.Import(ctx, []*Kind{to.user, to.cost}, nil)
+				waiting = to.tenant.Import(ctx, []*Kind{to.user, to.cost}, nil)
 			})
 			synctest.Wait()
 			cancel()
@@ -320,12 +317,12 @@ func TestWaitingImportHonorsItsContext(t *testing.T) {
 			to.load() // needs the kind that the second import had locked
 			return ExportResult{}, nil
 		}
-		_, _, err := to.tenant.Import(to.Context(), []*Kind{to.user}, pull)
+		err := to.tenant.Import(to.Context(), []*Kind{to.user}, pull)
 		if err != nil || !errors.Is(waiting, context.Canceled) {
 			t.Errorf("got the errors %v and %v, want only the second import canceled", err, waiting)
 		}
 		to.tenant.Close()
-		_, _, err = to.tenant.Import(to.Context(), to.cache.cfg.Kinds, nil)
+		err = to.tenant.Import(to.Context(), to.cache.cfg.Kinds, nil)
 		if !errors.Is(err, ErrClosed) {
 			t.Errorf("got the error %v from a closed tenant, want %v", err, ErrClosed)
 		}
@@ -341,7 +338,7 @@ func TestOverflownImportKeepsNothing(t *testing.T) {
 		}
 		from.load()
 		to.prove(0)
-		_, _, err := to.tryImport(from, func(page int) {
+		err := to.tryImport(from, func(page int) {
 			if page != 0 {
 				return
 			}

@@ -62,7 +62,7 @@ func TestMissWaitsOnlyOnceForAFrozenExporter(t *testing.T) {
 		thawed := make(chan struct{})
 		defer close(thawed)
 		go func() {
-			_, _, _ = f.tenant.Import(f.Context(), []*Kind{f.cost},
+			_ = f.tenant.Import(f.Context(), []*Kind{f.cost},
 				func(func(*Kind, []ExportedEntry) error) (ExportResult, error) {
 					<-thawed
 					return ExportResult{}, errDown
@@ -160,7 +160,7 @@ func TestImportRenewsCurrentEntries(t *testing.T) {
 			f.origin.put("cost", "1", doc("unannounced", 0))
 			f.load()
 			kinds := []*Kind{f.cost}
-			_, _, err := joined.tenant.Import(f.Context(), kinds,
+			err := joined.tenant.Import(f.Context(), kinds,
 				func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error) {
 					defer func() {
 						if withEvent {

@@ -127,9 +127,9 @@ func TestOldKindKeepsNothing(t *testing.T) {
 		f.origin.delay(time.Second)
 		answers, loaded, imported := make(chan string, 1), make(chan error, 1), make(chan error, 1)
 		go func() { answers <- describe(f.read(f.cost, "a", ReadOptions{})) }()
-		go func() { loaded <- f.tenant.Load(f.Context(), f.cost) }()
+		go func() { loaded <- f.tenant.readList(f.Context(), f.cost) }()
 		go func() {
-			_, _, err := f.tenant.Import(f.Context(), []*Kind{f.user},
+			err := f.tenant.Import(f.Context(), []*Kind{f.user},
 				func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error) {
 					time.Sleep(time.Second)
 					err := keep(f.user, []ExportedEntry{{Key: "c", Value: []byte("eve"), Current: true}})
@@ -153,7 +153,7 @@ func TestOldKindKeepsNothing(t *testing.T) {
 		if got := f.set("a", "3", 3); got != OutcomeIgnoredOld {
 			f.Errorf("an event for the old kind: %s", got)
 		}
-		if err := f.tenant.Load(f.Context(), f.cost); err != nil {
+		if err := f.tenant.readList(f.Context(), f.cost); err != nil {
 			f.Errorf("a list of the old kind: %v", err)
 		}
 		time.Sleep(time.Minute)

@@ -423,7 +423,7 @@ func (f *fixture) join() *fixture {
 
 func (f *fixture) takeOver(from *fixture) {
 	kinds := []*Kind{f.cost, f.user}
-	_, _, err := f.tenant.Import(f.Context(), kinds,
+	err := f.tenant.Import(f.Context(), kinds,
 		func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error) {
 			return from.tenant.Export(kinds, from.tenant.Generation(), 1<<20, keep)
 		})

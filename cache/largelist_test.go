@@ -33,8 +33,8 @@ func TestBulkKindsNeverEvictOthers(t *testing.T) {
 				for i := range users {
 					f.origin.put(k.Name, fmt.Sprint("u", i), doc("1", 1))
 				}
-				other.Load(f.Context(), k)
-				load := func() { f.tenant.Load(f.Context(), k) }
+				other.readList(f.Context(), k)
+				load := func() { f.tenant.readList(f.Context(), k) }
 				steps = append(steps, load, load, func() {
 					f.tenant.Import(f.Context(), []*Kind{k},
 						func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error) {

@@ -163,7 +163,7 @@ func TestPagesMakeAStoreCompleteOnlyAsASnapshot(t *testing.T) {
 func TestFailedListDoesNotMakeTheStoreComplete(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.origin.fail(errDown)
-		if err := f.tenant.Load(f.Context(), f.cost); !errors.Is(err, errDown) {
+		if err := f.tenant.readList(f.Context(), f.cost); !errors.Is(err, errDown) {
 			f.Fatal(err)
 		}
 		f.origin.fail(nil)
@@ -223,7 +223,7 @@ func TestOverflownListKeepsNothing(t *testing.T) {
 		}
 		f.origin.delay(time.Second)
 		var loading sync.WaitGroup
-		loading.Go(func() { _ = f.tenant.Load(f.Context(), f.cost) })
+		loading.Go(func() { _ = f.tenant.readList(f.Context(), f.cost) })
 		time.Sleep(500 * time.Millisecond)
 		f.changeKeys(lists.MaxChanged)
 		for _, key := range keys {
@@ -268,13 +268,15 @@ func TestLoadWaitsBeforeEachRequest(t *testing.T) {
 		}
 		f.origin.pageSize = 2
 		calls := 0
-		err := f.tenant.LoadPaced(f.Context(), f.cost, countCalls(&calls, nil))
+		err := f.tenant.Refresh(f.Context(), f.cost, countCalls(&calls, nil))
 		if err != nil || calls != 3 {
 			f.Errorf("got %d calls and the error %v, want 3 for 3 pages", calls, err)
 		}
 		calls = 0
+		f.tenant.Want(f.cost)
+		f.tenant.Doubt()
 		stopped := errors.New("stopped")
-		err = f.tenant.LoadPaced(f.Context(), f.cost, countCalls(&calls, stopped))
+		err = f.tenant.Refresh(f.Context(), f.cost, countCalls(&calls, stopped))
 		if !errors.Is(err, stopped) || calls != 1 {
 			f.Errorf("got %d calls and the error %v, want one and the error of wait", calls, err)
 		}

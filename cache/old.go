@@ -42,8 +42,7 @@ func (s *store) predatesChange(start instant, g generation) bool {
 // isVoid reports whether the outbox has declared an entry old. Such an entry is never served or
 // exported, in any class. It needs no lock.
 func (s *store) isVoid(e *entry) bool {
-	isUnverifiedImport := e.Generation == 0 // release 0.5.0 also exports void entries
-	if s.kind.Relayed && (!e.IsValid() || isUnverifiedImport) {
+	if s.kind.Relayed && !e.IsValid() {
 		return true
 	}
 	return s.predatesChange(e.Verified, e.Generation)

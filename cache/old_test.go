@@ -105,16 +105,21 @@ func TestChangedKindListsNoOldKeys(t *testing.T) {
 	})
 }
 
-// Release 0.5.0 exports the values of a changed kind as if they were only in doubt.
-func TestUnverifiedImportOfARelayedKindIsNotStale(t *testing.T) {
-	withRelayedCosts(t, Reference, func(f *fixture) {
-		f.origin.fail(errOutage)
-		f.tenant.DoubtKinds([]*Kind{f.cost})
-		time.Sleep(10 * time.Second)
-		joined := f.join()
-		joined.takeOver(f)
-		joined.want(f.cost, "0", noSubstitute)
-	})
+// A value that is only in doubt travels, and may be STALE. One from before a change does not.
+func TestImportOfARelayedKindBringsNoOldValue(t *testing.T) {
+	for want, before := range map[string]func(*Tenant, []*Kind){
+		onlyStale:    (*Tenant).DoubtKinds,
+		noSubstitute: (*Tenant).KindsChanged,
+	} {
+		withRelayedCosts(t, Reference, func(f *fixture) {
+			f.origin.fail(errOutage)
+			before(f.tenant, []*Kind{f.cost})
+			time.Sleep(10 * time.Second)
+			joined := f.join()
+			joined.takeOver(f)
+			joined.want(f.cost, "0", want)
+		})
+	}
 }
 
 func TestStaleAnswerOfAnotherNode(t *testing.T) {

@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -169,10 +168,9 @@ func TestRefreshDoesNotLowerTheVersion(t *testing.T) {
 	})
 }
 
-func TestRevalidateSkipsListedKinds(t *testing.T) {
+func TestRevalidationSkipsListedKinds(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
 		for i := range 5 {
 			f.origin.put("cost", fmt.Sprint(i), doc("1", 1))
 		}
@@ -180,27 +178,20 @@ func TestRevalidateSkipsListedKinds(t *testing.T) {
 		f.bus.Doubt()
 		f.prove(time.Second)
 		f.load()
-		calls := 0
-		revalidate := func(n int, wantMore bool, wantCalls int) {
-			f.Helper()
-			more, err := f.tenant.Revalidate(f.Context(), n, countCalls(&calls, nil))
-			if more != wantMore || err != nil || calls != wantCalls {
-				f.Errorf("got more %v, error %v, and %d reads, want %v and %d reads",
-					more, err, calls, wantMore, wantCalls)
-			}
-		}
-		revalidate(10, false, 0) // the list is from this generation
-		f.bus.Doubt()
+		f.tenant.PlanRevalidation()
 		f.prove(time.Second)
-		revalidate(3, true, 3)
-		revalidate(3, false, 5)
-		f.prove(10 * time.Second)
-		f.want(f.cost, "3", "1 fresh memory")
+		f.wantRequests(2) // the list is from this generation
+		f.tenant.Doubt()
+		f.prove(time.Second)
+		f.tenant.PlanRevalidation()
+		f.prove(time.Second)
+		f.wantRequests(2) // the loader reads the next list
 	})
 }
 
-func TestRevalidateStopsAtAnError(t *testing.T) {
+func TestRevalidationPausesAtAnError(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
 		f.cost.Listed = false
 		for i := range 5 {
 			f.origin.put("cost", fmt.Sprint(i), doc("1", 1))
@@ -208,15 +199,13 @@ func TestRevalidateStopsAtAnError(t *testing.T) {
 		}
 		f.bus.Doubt()
 		f.prove(time.Second)
-		calls, stopped := 0, errors.New("stopped")
-		_, err := f.tenant.Revalidate(f.Context(), 10, countCalls(&calls, stopped))
-		if !errors.Is(err, stopped) || calls != 1 {
-			f.Errorf("got %v after %d calls, want the error of wait after one", err, calls)
-		}
 		f.origin.fail(errDown)
-		_, err = f.tenant.Revalidate(f.Context(), 10, countCalls(&calls, nil))
-		if !errors.Is(err, errDown) || calls != 2 {
-			f.Errorf("got %v after %d calls, want the origin's error after two", err, calls)
-		}
+		f.tenant.PlanRevalidation()
+		f.prove(time.Second)
+		f.wantRequests(5 + 1)
+		f.origin.fail(nil)
+		f.prove(10 * time.Second)
+		f.wantRequests(5 + 1 + 5)
+		f.want(f.cost, "3", "1 fresh memory")
 	})
 }

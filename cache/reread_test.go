@@ -283,22 +283,3 @@ func TestClosedTenantLeavesTheQueue(t *testing.T) {
 		}
 	})
 }
-
-// A program that calls Settle need not call Run.
-func TestSettle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, nil)
-		f.subscribe()
-		f.load()
-		f.want(f.user, "k", "absent fresh origin")
-		for _, want := range []bool{false, true, false} {
-			f.prove(testMaxLag / 2)
-			if f.tenant.NeedsSettling() != want {
-				t.Fatalf("NeedsSettling is %v", !want)
-			}
-			f.tenant.Settle(t.Context(), noWait)
-		}
-		f.wantReads(f.cost, "", 2)
-		f.wantReads(f.user, "k", 2)
-	})
-}

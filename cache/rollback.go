@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -23,8 +22,8 @@ type Leader interface {
 	Peek(ctx context.Context, tenant string, kind *Kind, key string) (a Answer, ok bool)
 }
 
-// Follow sets the leader, or none with nil. Call it before the first event.
-func (c *Cache) Follow(l Leader) { c.leader = cmp.Or[Leader](l, alone{}) }
+// Follow sets the leader of a node in a cluster. Call it before the first event.
+func (c *Cache) Follow(l Leader) { c.leader = l }
 
 // checkCommit gives the trusted draft of an event its check. It puts off no earlier one, because a
 // failing transaction may be retried for hours. Any other recheck is never left to the leader.
@@ -97,8 +96,8 @@ func (r rereader) askLeader(e *entry) {
 	}
 }
 
-// confirms reports whether another node has read the value of an event from the origin. An older
-// node names no source, so the answer must also be younger than the event.
+// confirms reports whether another node has read the value of an event from the origin. Only a read after
+// the event counts: the origin may have been restored since an earlier one.
 func confirms(a *Answer, e *entry, sent instant, promised time.Duration) bool {
 	wasRead := a.Source != SourceEvent && sent.Add(-a.Age) > e.Verified.Add(promised/2)
 	isSame := a.Versioned && a.Version == e.Version && !a.Absent &&

@@ -15,7 +15,7 @@ type listState struct {
 	lists.Schedule
 	store *store
 	tag   lists.Tag
-	fetch *lists.Fetch // in flight and open to others, or nil
+	fetch *lists.Fetch // in flight, or nil
 	load  *lists.Load  // the list read or import in flight, or nil
 }
 

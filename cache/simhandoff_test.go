@@ -63,7 +63,7 @@ func (n *simNode) importFrom(from *simNode) {
 	pull := func(keep func(*Kind, []ExportedEntry) error) (ExportResult, error) {
 		return h.export(from, keep)
 	}
-	n.running.Go(func() { _, _, _ = n.tenant.Import(context.Background(), h.kinds, pull) })
+	n.running.Go(func() { _ = n.tenant.Import(context.Background(), h.kinds, pull) })
 }
 
 func (h *simHandoff) export(from *simNode,

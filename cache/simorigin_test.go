@@ -17,9 +17,10 @@ type simOrigin struct {
 	*fakeOrigin
 	isCached bool
 
-	mu       sync.Mutex
-	rnd      *rand.Rand
-	failedAt time.Time
+	mu         sync.Mutex
+	rnd        *rand.Rand
+	isPunctual bool
+	failedAt   time.Time
 }
 
 var latencies = []time.Duration{
@@ -33,8 +34,18 @@ func (o *simOrigin) sleep(ctx context.Context) {
 	}
 	o.mu.Lock()
 	d := latencies[o.rnd.IntN(len(latencies))]
+	if o.isPunctual {
+		d = min(d, requestTimeout/3)
+	}
 	o.mu.Unlock()
 	pause(ctx, d)
+}
+
+// endTimeouts lets all further reads end in time.
+func (o *simOrigin) endTimeouts() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.isPunctual = true
 }
 
 func pause(ctx context.Context, d time.Duration) {

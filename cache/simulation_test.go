@@ -95,6 +95,10 @@ func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 		for _, change := range configure {
 			change(c)
 		}
+		// The slowest reads take 4 s. They time out, or arrive after the bound.
+		withTimeout(rapid.SampledFrom([]time.Duration{
+			requestTimeout, 5 * time.Second,
+		}).Draw(r, "timeout"))(c)
 		n.jammer = new(jammer)
 		n.jammer.wrap(c)
 		own := c.TenantBytes("acme")
@@ -172,6 +176,7 @@ func (n *simNode) run(actions []func()) {
 		actions[rapid.IntRange(0, len(actions)-1).Draw(n.r, "action")]()
 	}
 	stopReading()
+	n.distant.endTimeouts()
 	for _, node := range n.nodes() {
 		node.settle()
 	}
@@ -339,7 +344,7 @@ func (n *simNode) peekAll() {
 func (n *simNode) loadList() {
 	k := rapid.SampledFrom([]*Kind{n.cost, n.other}).Draw(n.r, "kind")
 	k = n.inUse(k)
-	n.running.Go(func() { _ = n.tenant.Load(context.Background(), k) })
+	n.running.Go(func() { _ = n.tenant.readList(context.Background(), k) })
 }
 
 // commit changes an item at the origin and publishes the event.

@@ -46,7 +46,6 @@ func New(cfg Config) (*Cluster, error) {
 	}
 	self := Member{Name: cfg.Name, Meta: cfg.meta(), Since: time.Now(), Self: true}
 	self.ID = newID()
-	self.ShowsID = true
 	members := newMemberTable(&self)
 	m, err := newMetrics(cfg.Registerer, members.list)
 	if err != nil {

@@ -94,8 +94,6 @@ type Meta struct {
 	BusLive bool
 	// TLS reports whether other nodes can call the node by https.
 	TLS bool
-	// ShowsID reports whether the node shows [ID.String] to clients. Nodes before 0.5.0 do not.
-	ShowsID bool
 	// Epoch is the epoch of the node's ring; 0 before the node has a ring.
 	Epoch uint64
 	// Sources identifies the origin and the bus of the node.

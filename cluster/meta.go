@@ -32,6 +32,7 @@ const (
 const (
 	flagBusLive = 1 << iota
 	flagTLS
+	// flagShowsID is always set. Without it, a node of 0.8.0 hides this member's ID from clients.
 	flagShowsID
 )
 
@@ -67,9 +68,7 @@ func (m *Meta) encode() []byte {
 	b = appendField(b, tagState, []byte{byte(m.State)})
 	b = appendField(b, tagAlgorithm, []byte(m.Algorithm))
 	b = appendField(b, tagVersion, []byte(m.Version))
-	if flags := m.flags(); flags != 0 {
-		b = appendField(b, tagFlags, []byte{flags})
-	}
+	b = appendField(b, tagFlags, []byte{m.flags()})
 	if m.Epoch != 0 {
 		b = appendField(b, tagEpoch, binary.BigEndian.AppendUint64(nil, m.Epoch))
 	}
@@ -79,15 +78,13 @@ func (m *Meta) encode() []byte {
 	return appendField(b, tagPadding, make([]byte, m.ID[len(m.ID)-1]%64))
 }
 
-func (m *Meta) flags() (flags byte) {
+func (m *Meta) flags() byte {
+	var flags byte = flagShowsID
 	if m.BusLive {
 		flags |= flagBusLive
 	}
 	if m.TLS {
 		flags |= flagTLS
-	}
-	if m.ShowsID {
-		flags |= flagShowsID
 	}
 	return flags
 }
@@ -139,7 +136,6 @@ func (m *Meta) setField(tag byte, value []byte) {
 		m.Version = string(value)
 	case tag == tagFlags && len(value) >= 1:
 		m.BusLive, m.TLS = value[0]&flagBusLive != 0, value[0]&flagTLS != 0
-		m.ShowsID = value[0]&flagShowsID != 0
 	case tag == tagEpoch && len(value) >= 8:
 		m.Epoch = binary.BigEndian.Uint64(value)
 	case tag == tagSources:

@@ -9,6 +9,14 @@ import (
 	"pgregory.net/rapid"
 )
 
+// A node of 0.8.0 reads the third bit of the flags.
+func TestMetaSaysThatTheIDIsShown(t *testing.T) {
+	m := Meta{ID: ID{1}, Address: "a:1"}
+	if text := m.encode(); !bytes.Contains(text, []byte{tagFlags, 1, 0b100}) {
+		t.Errorf("got % x", text)
+	}
+}
+
 func drawMeta(t *rapid.T) Meta {
 	text := func(name string, maxLen int) string {
 		first := rapid.StringMatching(`[!-~]`).Draw(t, name)

@@ -31,7 +31,7 @@ func TestSourcesThatMayDiffer(t *testing.T) {
 	for name, second := range map[string]Config{
 		"origin":        {Origin: "b", Bus: "a"},
 		"bus":           {Origin: "a", Bus: "b"},
-		"older version": {},
+		"not announced": {},
 		"with a label":  {Origin: "b", Bus: "b", Label: "crm"},
 		"with keys":     {Origin: "b", Bus: "b", Keys: [][]byte{make([]byte, 16)}},
 	} {

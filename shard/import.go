@@ -137,7 +137,7 @@ func (l *loader) importKinds(ctx context.Context, t *tenant, from *Peer,
 	}
 	err := cache.ErrOverflow
 	for try := 0; try < maxOverflowTries && errors.Is(err, cache.ErrOverflow); try++ {
-		_, _, err = t.cache.Import(ctx, kinds, pull)
+		err = t.cache.Import(ctx, kinds, pull)
 	}
 	return err
 }

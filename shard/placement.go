@@ -260,7 +260,7 @@ type Peer struct {
 	BusLive bool
 	// Ready reports whether it may own tenants. Otherwise it is joining or leaving.
 	Ready bool
-	// ProcessID identifies this start of the node to clients. It is empty before 0.5.0.
+	// ProcessID identifies this start of the node to clients.
 	ProcessID string
 }
 

@@ -3,8 +3,8 @@ package subscriber
 import "strings"
 
 // A note is a short text for all subscribers on the bus. It travels at the end of a mark, so it
-// needs no further right, and subscribers of version 0.2.0 see a mark like any other. The first
-// connection carries all notes: on a sharded bus, only its marks have the same channel everywhere.
+// needs no further right. The first connection carries all notes: on a sharded bus, only its marks
+// have the same channel everywhere.
 
 const (
 	// noteStart separates the token of a mark from its note.

@@ -137,10 +137,17 @@ func (c *cached) warm(name string) *cache.Tenant {
 	return t
 }
 
+// refresh makes the list due, and reads it as the loader of a node does.
+func (c *cached) refresh(t *cache.Tenant) error {
+	t.Want(c.role)
+	t.DoubtKinds([]*cache.Kind{c.role})
+	return t.Refresh(c.Context(), c.role, c.cache.Pace)
+}
+
 func (c *cached) load(t *cache.Tenant) {
 	c.Helper()
 	time.Sleep(time.Millisecond)
-	if err := t.Load(c.Context(), c.role); err != nil {
+	if err := c.refresh(t); err != nil {
 		c.Fatal(err)
 	}
 }
@@ -261,7 +268,7 @@ func TestImportKeepsTheGap(t *testing.T) {
 	withCache(t, s, func(c *cached) {
 		from, to, kinds := c.warm("acme"), c.cache.NewTenant("acme", c.bus), []*cache.Kind{c.role}
 		to.BeginGeneration()
-		_, _, err := to.Import(c.Context(), kinds,
+		err := to.Import(c.Context(), kinds,
 			func(keep func(*cache.Kind, []cache.ExportedEntry) error) (cache.ExportResult, error) {
 				return from.Export(kinds, from.Generation(), 1<<20, keep)
 			})
@@ -422,7 +429,7 @@ func TestGatewayLosesItsRoutes(t *testing.T) {
 		cold := c.cache.NewTenant("cold", c.bus)
 		_, through := c.cache.ReadThrough(c.Context(), "inactive", c.role, "k", cache.ReadOptions{})
 		for _, err := range []error{
-			a.Load(c.Context(), c.role), cold.Load(c.Context(), c.role), through,
+			c.refresh(a), c.refresh(cold), through,
 		} {
 			if outcome(err) != reasonStatus {
 				c.Errorf("got %v", err)
@@ -471,7 +478,7 @@ func TestBelievable404(t *testing.T) {
 			c.status = func(tenant string, _ bool) int { return map[string]int{"a": 404}[tenant] }
 		})
 		c.want(a, c.credits, roleKey(0), "no fresh")
-		if err := a.Load(c.Context(), c.role); !errors.Is(err, cache.ErrAbsent) || c.logs("WARN") {
+		if err := c.refresh(a); !errors.Is(err, cache.ErrAbsent) || c.logs("WARN") {
 			c.Errorf("one deleted tenant: %v; log: %s", err, &c.log)
 		}
 	})

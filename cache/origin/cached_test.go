@@ -85,7 +85,8 @@ func TestListGainsPageWhileEventIsLost(t *testing.T) {
 		tenant := c.NewTenant("t", bus)
 		for range 2 {
 			tenant.BeginGeneration()
-			if err := tenant.Load(t.Context(), k); err != nil {
+			tenant.Want(k)
+			if err := tenant.Refresh(t.Context(), k, context.Context.Err); err != nil {
 				t.Fatal(err)
 			}
 			grown.Store(true)

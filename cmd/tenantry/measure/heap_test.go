@@ -218,7 +218,7 @@ func loadAll(b *testing.B) func() any {
 	}
 	return func() any {
 		for _, t := range tenants {
-			if err := t.Load(b.Context(), kind); err != nil {
+			if err := t.Refresh(b.Context(), kind, context.Context.Err); err != nil {
 				b.Fatal(err)
 			}
 		}

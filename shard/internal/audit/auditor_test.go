@@ -137,7 +137,7 @@ func TestQuietTenantsCostLittle(t *testing.T) {
 				}
 				time.Sleep(maxLag) // earlier lists would need a second read
 				for i := range tenants {
-					f.running.Go(func() { _ = tenants[i].Load(f.ctx, f.role) })
+					f.running.Go(func() { _ = tenants[i].Refresh(f.ctx, f.role, context.Context.Err) })
 					if library && i%2 == 0 {
 						f.Follow(tenants[i], 1)
 					}
@@ -272,6 +272,8 @@ func TestFindingsOfTheCacheCostNoRead(t *testing.T) {
 		f.put("k3", "", 0)
 		f.put("new", `{}`, 1)
 		f.put("k4", `{"a":1.0}`, 6)
+		f.tenant.KeepLists()
+		time.Sleep(f.tenant.ListState(f.role).DueAt - f.cfg.Cache.Now())
 		f.load()
 		time.Sleep(15 * time.Second)
 		if f.wantDisagreed(4); f.itemReads() != 1 {

@@ -172,7 +172,8 @@ func (f *fixture) Items(context.Context, string, *cache.Kind,
 }
 
 func (f *fixture) load() {
-	if err := f.tenant.Load(f.ctx, f.role); err != nil {
+	f.tenant.Want(f.role)
+	if err := f.tenant.Refresh(f.ctx, f.role, context.Context.Err); err != nil {
 		f.Error(err)
 	}
 }
