@@ -17,10 +17,8 @@ ARGS ?=
 # The largest factor between the 99th percentiles of reads while nodes come and go, and before; 0
 # means any, for a machine with other load.
 SLOWER ?= 3
-# The newest release and the oldest one, each a tag or a commit. The checks compare the API with the
-# first, and upgrade nodes from both.
+# The newest release, as a tag or a commit. The checks compare the API with it, and upgrade from it.
 PREVIOUS ?= 431e2db8
-OLDEST ?= e996968
 # The lists of the presets whose kinds have changed since PREVIOUS, so that an upgrade reads them.
 CHANGED ?= roles
 # The checks that "make ci" or "make release-check" runs. Default: all. .ci/checks lists them.
