@@ -35,11 +35,7 @@ or unusable. The command still prints the other parts.`,
 	bounded := boundFlags(c)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		report, err := query(c, &f, func(ctx context.Context, n *client.Client) (*explain.Report, error) {
-			cfg, err := f.config()
-			if err != nil {
-				return nil, err
-			}
-			settings, err := explain.AskSettings(ctx, n, cfg)
+			settings, err := explain.AskSettings(ctx, n)
 			if err != nil {
 				return nil, err
 			}

@@ -31,7 +31,7 @@ replica lists only itself.
 
 STATE is "unreachable" if gossip calls a node alive, but the node does not answer
 at its rpc port. It is "unready" if a node is in the ring, but fails /readyz.
-A "-" stands for an unknown value. Nodes before 0.8.0 report no RELEASE.
+A "-" stands for an unknown value.
 
 TENANTS counts the active tenants of a node. While a node drains, these are the
 tenants that it still has to hand over. LOADING counts those whose data is not

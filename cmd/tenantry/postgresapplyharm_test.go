@@ -83,7 +83,7 @@ func TestApplyRefusesScansThatOwnerCannotPlan(t *testing.T) {
 	}
 }
 
-// The printed migration cannot check indexes, and neither did the apply of 0.6.0.
+// The printed migration cannot check indexes.
 func TestApplyWithInstalledScans(t *testing.T) {
 	t.Parallel()
 	for query, index := range scanningQueries() {

@@ -59,7 +59,7 @@ func (k checker) jwt(j *JWT) {
 }
 
 func (k checker) jwks(key string, source FileOrURL) {
-	if !source.IsURL() && k.readable(key, File(source)) {
+	if !source.isURL() && k.readable(key, File(source)) {
 		_, err := source.Keys()
 		k.valid(key, err)
 	}
@@ -76,7 +76,7 @@ func (a *Auth) Tokens() (*tokens.File, error) {
 
 // Keys returns the public keys of an issuer. It reads a file, but sends no request to a URL.
 func (f FileOrURL) Keys() (*auth.Keys, error) {
-	if f.IsURL() {
+	if f.isURL() {
 		return auth.KeysFrom(string(f)), nil
 	}
 	data, err := Read(File(f))
@@ -167,13 +167,13 @@ func (a *Auth) Warnings() []string {
 // FileOrURL is the path of a file, or an http or https URL. It may be empty.
 type FileOrURL string
 
-// IsURL reports whether it is a URL.
-func (f FileOrURL) IsURL() bool { return strings.Contains(string(f), "://") }
+// isURL reports whether it is a URL.
+func (f FileOrURL) isURL() bool { return strings.Contains(string(f), "://") }
 
 // UnmarshalText implements [encoding.TextUnmarshaler]. In contrast to a [URL], it accepts a query.
 func (f *FileOrURL) UnmarshalText(text []byte) error {
 	u, err := url.Parse(string(text))
-	if FileOrURL(text).IsURL() && (err != nil || u.Scheme != "http" && u.Scheme != "https" ||
+	if FileOrURL(text).isURL() && (err != nil || u.Scheme != "http" && u.Scheme != "https" ||
 		u.Hostname() == "" || u.User != nil || bytes.ContainsFunc(text, isInvisible)) {
 		return errors.New("is neither a file nor a URL; write https://host/path without a password")
 	}
@@ -183,7 +183,7 @@ func (f *FileOrURL) UnmarshalText(text []byte) error {
 
 // MarshalText implements [encoding.TextMarshaler]; see [File.MarshalText].
 func (f FileOrURL) MarshalText() ([]byte, error) {
-	if f.IsURL() {
+	if f.isURL() {
 		return []byte(f), nil
 	}
 	return File(f).MarshalText()

@@ -19,7 +19,7 @@ func (c *Config) Files() []string {
 	var files []string
 	for key := range strictyaml.Keys(c) {
 		file, _ := reflect.TypeAssert[File](key.Value)
-		if f, ok := reflect.TypeAssert[FileOrURL](key.Value); ok && !f.IsURL() {
+		if f, ok := reflect.TypeAssert[FileOrURL](key.Value); ok && !f.isURL() {
 			file = File(f)
 		}
 		if file != "" {

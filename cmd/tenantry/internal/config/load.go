@@ -121,7 +121,7 @@ func (c *Config) resolveFiles(folder string) {
 		}
 	}
 	for _, keys := range []*FileOrURL{&c.Auth.JWT.JWKS, &c.Gateway.JWT.JWKS} {
-		if *keys != "" && !keys.IsURL() && !filepath.IsAbs(string(*keys)) {
+		if *keys != "" && !keys.isURL() && !filepath.IsAbs(string(*keys)) {
 			*keys = FileOrURL(filepath.Join(folder, string(*keys)))
 		}
 	}

@@ -16,7 +16,7 @@ const (
 )
 
 // sizeSlips warns of sizes that lack their unit, or exceed the memory. They are no problems,
-// because a file that 0.7.0 accepts must stay valid.
+// because stored files with such sizes must keep opening.
 func (c *Config) sizeSlips(r *strictyaml.Report, container Size) (all []string) {
 	l := &c.Limits
 	defaults := Limits{Memory: l.memoryIn(container)}

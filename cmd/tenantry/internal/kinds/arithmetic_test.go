@@ -53,7 +53,7 @@ func TestExactNumbers(t *testing.T) {
 	}
 }
 
-// TestReleasedResults has the results of 0.3.0.
+// TestReleasedResults has results on which stored kinds files rely.
 func TestReleasedResults(t *testing.T) {
 	for _, test := range [][2]string{
 		{"[doc.cost, double(doc.cost), -doc.cost, doc.cost + 0.0, 3.10]", "[3.10,3.10,-3.1,3.1,3.1]"},

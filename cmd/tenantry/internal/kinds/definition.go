@@ -42,20 +42,21 @@ func definition(spec *kindSpec, aliases map[string][]string, o *Options) uint64 
 		text = append(text, o.Envelope.definition()...)
 	}
 	if o.TenantInHeader || spec.Origin.Headers.NameTenant() {
-		text = append(text, tenantPlaceholder...) // older nodes send the braces, and get other data
+		text = append(text, tenantPlaceholder...) // as in the hashes of 0.8.0
 	}
 	if strings.Contains(spec.Origin.List, "?") {
-		text = append(text, '?') // older nodes may drop the query, and hold items of other tenants
+		text = append(text, '?') // 0.8.0 may drop the query, and hold items of other tenants
 	}
 	if spec.addsExceptionsOfDocuments() || spec.addsExceptionsOfEvents() {
-		text = append(text, exceptMember...) // the values of older nodes lack the exceptions
+		text = append(text, exceptMember...) // the values of 0.8.0 lack the exceptions
 	}
 	return xxhash.Sum64(text)
 }
 
-// restoreReleasedText puts the released expressions of the presets in place of their successors. So
-// nodes hand over their entries during an upgrade. A successor may only accept more: each decision
-// from a value of the released expression must stay the same.
+// restoreReleasedText puts the first expressions of user-status in place of their successors.
+// Stored copies of the presets may have either, and nodes of 0.8.0 hash the first. Without it,
+// they would hand over no entries of that kind during an upgrade. A successor may only accept more:
+// each decision from a value of the first expression must stay the same.
 func (spec *kindSpec) restoreReleasedText() {
 	released := map[string]string{
 		"type(event.data.status) == string && type(event.data.roles) == list " +

@@ -37,15 +37,15 @@ func (all Overrides) Equal(other Overrides) bool {
 	return maps.EqualFunc(all, other, func(a, b Override) bool { return a.patch.Equal(b.patch) })
 }
 
-// Enables reports whether a kind has an override that does not turn it off.
-func (all Overrides) Enables(kind string) bool {
+// enables reports whether a kind has an override that does not turn it off.
+func (all Overrides) enables(kind string) bool {
 	patch := all[kind].patch.Node
 	return patch != nil && strictyaml.Member(patch, "enabled").Value != "false"
 }
 
 // Disables reports whether a kind has an override that turns it off.
 func (all Overrides) Disables(kind string) bool {
-	return all[kind].patch.Node != nil && !all.Enables(kind)
+	return all[kind].patch.Node != nil && !all.enables(kind)
 }
 
 // DecodeNode implements [strictyaml.NodeDecoder].
@@ -113,7 +113,7 @@ func (o *overlay) dropUndescribed(layer Overrides) {
 		switch name := nameOf(kind); {
 		case has("postgres", "query"), has("items"), has("origin"):
 			described = append(described, kind)
-		case layer.Enables(name):
+		case layer.enables(name):
 			o.Reject(o.Adopt(layer[name].patch), overridesKey+"."+name,
 				"has no postgres.query and no items; check the spelling and indentation, or remove the kind")
 		}

@@ -18,7 +18,7 @@ func TestNullTenant(t *testing.T) {
       tables:
         roles: {tenant: changed.team}
 `
-	const released = 0x4e04e6a7bb099596 // the definition in 0.4.0
+	const released = 0x4e04e6a7bb099596 // the definition in 0.8.0
 	for more, want := range map[string]bool{
 		"": false, ", null_tenant: none": false, ", null_tenant: all": true, ", null_tenant: ALL": true,
 	} {

@@ -86,7 +86,7 @@ func (s *Set) keepBalancesLonger() {
 }
 
 // addBlanks gives the cache a kind without any item for each name that is off. So decisions find no
-// cost and no balance by their usual rules, also in the libraries of earlier releases.
+// cost and no balance by their usual rules, also in the libraries.
 func (s *Set) addBlanks(names ...string) {
 	for _, name := range names {
 		if s.Kind(name) != nil {

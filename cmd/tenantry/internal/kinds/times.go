@@ -24,7 +24,7 @@ type Time struct {
 	Period string
 }
 
-// IsBare reports whether the time is only a column. Release 0.4.0 knows no others.
+// IsBare reports whether the time is only a column.
 func (t Time) IsBare() bool { return t == Time{Column: t.Column} }
 
 // NeedsZone reports whether the time depends on the zone of a session.

@@ -127,7 +127,7 @@ func TestTryKeepsRowsThatGrantAccess(t *testing.T) {
 	}
 }
 
-// These are the sentences of release 0.4.0.
+// These are the sentences of release 0.8.0.
 func TestReportsFailure(t *testing.T) {
 	for text, want := range map[string]bool{
 		"no connection to the database: failed to connect": true,

@@ -3,7 +3,6 @@ package bench
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
 	"net"
 	"strings"
@@ -63,25 +62,6 @@ func (c *Client) Ask(ctx context.Context, q load.Question) (load.Answer, error) 
 	}
 	d, err := decide(ctx, q.Tenant, q.Operation, q.Key)
 	return load.Answer{Allowed: d.Allowed, Freshness: d.Freshness}, err
-}
-
-var errNoKeyService = errors.New("the node lists no keys at this port")
-
-// Keys tells a node without KeyService from a server that is no node.
-func (c *Client) Keys(ctx context.Context, tenant, kind string) iter.Seq2[string, error] {
-	return func(yield func(string, error) bool) {
-		for key, err := range c.Client.Keys(ctx, tenant, kind) {
-			if code := connect.CodeOf(err); code == connect.CodeNotFound ||
-				code == connect.CodeUnimplemented {
-				if _, noNode := c.Ring(ctx, tenant); noNode == nil {
-					err = fmt.Errorf("%w (%w)", errNoKeyService, err)
-				}
-			}
-			if !yield(key, err) {
-				return
-			}
-		}
-	}
 }
 
 // cause returns the error of a request without its names and ports, so that equal errors add up.

@@ -109,8 +109,6 @@ func listProblem(keys []string, err error) string {
 	switch {
 	case err == nil && len(keys) == 0:
 		return "the list is empty"
-	case errors.Is(err, errNoKeyService):
-		return err.Error()
 	case errors.Is(err, client.ErrUnknownKind),
 		errors.Is(err, client.ErrInvalid) && connect.IsWireError(err):
 		return e.Message()

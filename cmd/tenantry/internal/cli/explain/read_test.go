@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"connectrpc.com/connect"
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"google.golang.org/protobuf/encoding/protojson"
@@ -31,7 +30,7 @@ type testCase struct {
 	Want json.RawMessage
 }
 
-// fakeNode serves a case as a node of 0.5.0, which has its settings only in a session.
+// fakeNode serves a case.
 type fakeNode struct {
 	tenantryv1connect.UnimplementedCacheServiceHandler
 	tenantryv1connect.UnimplementedClusterServiceHandler
@@ -40,25 +39,18 @@ type fakeNode struct {
 
 func (n *fakeNode) GetNode(context.Context,
 	*tenantryv1.GetNodeRequest) (*tenantryv1.GetNodeResponse, error) {
-	if n.Free {
-		return &tenantryv1.GetNodeResponse{Kinds: []string{kindBalance}}, nil
+	if n.Options == nil {
+		return new(tenantryv1.GetNodeResponse), nil
 	}
-	return &tenantryv1.GetNodeResponse{Kinds: []string{kindBalance, kindCost}}, nil
-}
-
-func (n *fakeNode) Session(_ context.Context,
-	stream *connect.BidiStream[tenantryv1.SessionRequest, tenantryv1.SessionResponse]) error {
-	if stream.RequestHeader().Get("Authorization") != "Bearer secret" {
-		return errors.New("no token")
+	d := &tenantryv1.DecisionSettings{
+		ActiveStatuses: []string{"active", "trial"}, HasCosts: !n.Free,
+		Options: new(tenantryv1.DecisionOptions),
 	}
-	pong := &tenantryv1.SessionPong{
-		ActiveStatuses: []string{"active", "trial"}, Options: new(tenantryv1.DecisionOptions),
+	res := &tenantryv1.GetNodeResponse{Kinds: []string{kindBalance}, Decisions: d}
+	if d.HasCosts {
+		res.Kinds = append(res.Kinds, kindCost)
 	}
-	if err := protojson.Unmarshal(n.Options, pong.Options); err != nil {
-		return err
-	}
-	event := &tenantryv1.SessionEvent{What: &tenantryv1.SessionEvent_Pong{Pong: pong}}
-	return stream.Send(&tenantryv1.SessionResponse{Events: []*tenantryv1.SessionEvent{event}})
+	return res, protojson.Unmarshal(n.Options, d.Options)
 }
 
 func (n *fakeNode) BatchGet(_ context.Context,
@@ -78,24 +70,28 @@ func (n *fakeNode) BatchGet(_ context.Context,
 	return &tenantryv1.BatchGetResponse{Results: []*tenantryv1.BatchGetResult{r}}, nil
 }
 
-func (n *fakeNode) report(t *testing.T) *Report {
+func (n *fakeNode) start(t *testing.T) *client.Client {
 	t.Helper()
 	mux := http.NewServeMux()
 	mux.Handle(tenantryv1connect.NewCacheServiceHandler(n))
 	mux.Handle(tenantryv1connect.NewClusterServiceHandler(n))
-	mux.Handle(tenantryv1connect.NewSessionServiceHandler(n))
 	server := httptest.NewUnstartedServer(mux)
 	server.Config.Protocols = new(http.Protocols)
 	server.Config.Protocols.SetHTTP1(true)
 	server.Config.Protocols.SetUnencryptedHTTP2(true)
 	server.Start()
-	defer server.Close()
+	t.Cleanup(server.Close)
 
-	cfg := client.Config{Nodes: []string{server.URL}, Token: client.StaticToken("secret")}
-	node, err := client.New(cfg)
+	node, err := client.New(client.Config{Nodes: []string{server.URL}})
 	must(t, err)
-	defer node.Close()
-	settings, err := AskSettings(t.Context(), node, cfg)
+	t.Cleanup(node.Close)
+	return node
+}
+
+func (n *fakeNode) report(t *testing.T) *Report {
+	t.Helper()
+	node := n.start(t)
+	settings, err := AskSettings(t.Context(), node)
 	must(t, err)
 	report, err := Read(t.Context(), node, settings, "acme", "bob")
 	must(t, err)
@@ -122,6 +118,12 @@ func TestCases(t *testing.T) {
 				t.Error(diff)
 			}
 		})
+	}
+}
+
+func TestNodeWithoutRulesIsTooOld(t *testing.T) {
+	if _, err := AskSettings(t.Context(), new(fakeNode).start(t)); !errors.Is(err, errOldNode) {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -52,7 +52,7 @@ const maxLag = 20 * time.Millisecond
 
 // FellBehind reports whether the generator missed its schedule for more than 1 % of the requests,
 // or could not send all of them.
-func (r *Result) FellBehind() bool { return r.Unsent > 0 || r.Lag.Percentile(99) > maxLag }
+func (r *Result) FellBehind() bool { return r.Unsent > 0 || r.Lag.percentile(99) > maxLag }
 
 // Add adds the requests of a later period.
 func (r *Result) Add(later *Result) {
@@ -119,10 +119,10 @@ func (t Times) record(d time.Duration) {
 	_ = t.histogram.RecordValue(int64(min(max(d, 0), longest))) // fails only outside of this range
 }
 
-// Percentile returns the duration that p percent do not exceed, or 0 without durations.
-func (t Times) Percentile(p float64) time.Duration {
+// percentile returns the duration that p percent do not exceed, or 0 without durations.
+func (t Times) percentile(p float64) time.Duration {
 	return time.Duration(t.histogram.ValueAtPercentile(p))
 }
 
 // Milliseconds returns a percentile in milliseconds.
-func (t Times) Milliseconds(p float64) float64 { return float64(t.Percentile(p)) / 1e6 }
+func (t Times) Milliseconds(p float64) float64 { return float64(t.percentile(p)) / 1e6 }

@@ -183,7 +183,7 @@ func walkKeys(v reflect.Value, key string, yield func(Key) bool) bool {
 // Commas separate the elements of a list, which may have brackets. A table is written in YAML:
 // {a: {b: 1}}. Other values are written as in a file, without quotes.
 func (r *Report) Override(key Key, variable, text string) {
-	sub := NewReport(variable)
+	sub := newReport(variable)
 	switch shape := shapeOf(key.Value); {
 	case shape == table || shape == list && inBrackets.MatchString(text):
 		if n := sub.parse([]byte(text)); n != nil {

@@ -71,7 +71,7 @@ type Document struct {
 
 // Parse is the first half of [Decode].
 func Parse(file string, data []byte) Document {
-	r := NewReport(file)
+	r := newReport(file)
 	return Document{r, r.parse(data)}
 }
 

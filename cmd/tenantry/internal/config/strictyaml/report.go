@@ -77,8 +77,8 @@ type Report struct {
 	omitted    int
 }
 
-// NewReport returns an empty report. Source is the place of missing keys, usually the file.
-func NewReport(source string) *Report {
+// newReport returns an empty report. Source is the place of missing keys, usually the file.
+func newReport(source string) *Report {
 	return &Report{
 		source: source, sources: map[*yaml.Node]string{}, places: map[string]place{},
 		unfoldings: map[string]*unfolding{},

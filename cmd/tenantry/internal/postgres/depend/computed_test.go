@@ -164,8 +164,8 @@ func TestCoverageOfComputedKeys(t *testing.T) {
 		isExact, isShort bool
 	}{
 		{entry(changedHash), true, false},
-		{`keys: {tenant: "'dir'"}`, true, false}, // of 0.6.0
-		{"keys: {}", true, false},                // of 0.5.0
+		{`keys: {tenant: "'dir'"}`, true, false}, // as files of 0.6.0 have it
+		{"keys: {}", true, false},                // as files of 0.5.0 have it
 		{entry("ENCODE(sha256(cast(changed.secret as bytea)),'hex'::text)"), false, false},
 		{entry("encode(sha256(changed.secret::bytea), 'base64')"), false, true},
 		{entry("changed.secret"), false, true},
@@ -178,18 +178,18 @@ func TestCoverageOfComputedKeys(t *testing.T) {
 	}
 }
 
-// A node of 0.6.0 has no proof if a stamp has the hash of tables that it cannot derive.
-func TestOnlyNewNodesKnowTheStampOfAComputedKey(t *testing.T) {
+// Stored files mark the hash of tables with a computed key.
+func TestStampOfAComputedKey(t *testing.T) {
 	h := hosttest.New(t, secretsSchema)
-	for query, isKnown := range map[string]bool{
+	for query, isPlain := range map[string]bool{
 		hashedKeys: false,
 		"select team as tenant, md5(secret) as key, key_hash(secret) from keys": true,
 	} {
 		d, err := h.Derive(query)
 		hosttest.Must(t, err)
 		stamp := d.Stamp(query, d.Tables())
-		oldHash := strings.Split(string(kinds.NewStamp(query, d.Tables(), nil)), "-")[1]
-		if slices.Contains(strings.Split(string(stamp), "-"), oldHash) != isKnown {
+		plainHash := strings.Split(string(kinds.NewStamp(query, d.Tables(), nil)), "-")[1]
+		if slices.Contains(strings.Split(string(stamp), "-"), plainHash) != isPlain {
 			t.Errorf("%s has the stamp %s", query, stamp)
 		}
 		text := fmt.Sprintf("kinds: [{name: k, class: reference, ttl: 1h, "+

@@ -54,6 +54,7 @@ func CoverOn(ctx context.Context, conn *pgconn.PgConn, k *kinds.Kind) (Coverage,
 		return Coverage{}, err
 	}
 	var c Coverage
+	// Stored files have the entries of the release that derived them.
 	c.IsExact = k.HasTables(derived.Tables()) ||
 		k.HasTables(a.uncomputedTables(derived)) || // of 0.6.0
 		k.HasTables(a.tablesByPaths(derived, a.Uncomputed)) || // of 0.5.0

@@ -199,8 +199,7 @@ func (a *Analysis) addTimes(ctx context.Context, d *Derivation) error {
 	return nil
 }
 
-// IsNarrowed reports whether an entry follows from a constant tenant or a flag. Nodes of 0.5.0
-// cannot confirm such an entry, so they have no proof with its stamp.
+// IsNarrowed reports whether an entry follows from a constant tenant or a flag.
 func (d *Derivation) IsNarrowed() bool {
 	return slices.ContainsFunc(d.Entries, func(e Entry) bool { return e.isNarrowed() })
 }

@@ -84,9 +84,9 @@ type Result struct {
 	// Tables has each relation that the query and its views name, except for the views.
 	Tables []*Table
 	// Basic has the same relations, with the namings that follow from equal columns alone. They are
-	// right too, and release 0.4.0 wrote them. A mix of both may have a cycle of look-ups.
+	// right too, and stored files of 0.4.0 have them. A mix of both may have a cycle of look-ups.
 	Basic []*Table
-	// Uncomputed is the same without computed outputs, as releases 0.5.0 and 0.6.0 wrote them.
+	// Uncomputed is the same without computed outputs, as in stored files of 0.5.0 and 0.6.0.
 	Uncomputed []*Table
 	// Clocks and Calls leave out the columns of views and subqueries that nothing uses.
 	Clocks []Clock
@@ -104,7 +104,7 @@ type Table struct {
 	// NullIsAll is set if a NULL among the values of Tenant stands for all tenants.
 	NullIsAll bool
 	// Narrowed and NarrowedNullIsAll can stand in for an empty Tenant. They follow from constant
-	// tenants and flags, which nodes of 0.5.0 cannot confirm.
+	// tenants and flags.
 	Narrowed          Naming
 	NarrowedNullIsAll bool
 	// Unindexed has the columns that the look-ups search without an index.
@@ -240,7 +240,7 @@ type reader struct {
 	flags   []flag
 	queries int
 	// isBasic follows only equal columns: no OR, no value of a subquery or an aggregate, and no key.
-	// It also keeps to the spellings of release 0.4.0.
+	// It also keeps to the spellings in stored files of 0.4.0.
 	isBasic bool
 	// computes also follows each output that is a [computation].
 	computes bool

@@ -71,7 +71,7 @@ func (d database) uncompared(ctx context.Context, k *kinds.Kind) ([]postgres.Fin
 		where kind = %[3]s and compared is not null and (columns is null or not columns <@ compared)
 		order by 1`
 	// Derived look-ups use only columns of the query. Their bare names would also claim a new column
-	// of an outer table. The migration still counts them, because nodes of 0.5.0 do.
+	// of an outer table. The migration counts them, because a column too many misses no change.
 	used := usageOf(k, !k.HasDerivedTables())
 	sql := fmt.Sprintf(missing, d.schema, sqltext.Literal(used), sqltext.Literal(k.Name()))
 	var all []postgres.Finding

@@ -1,5 +1,6 @@
--- Serves nodes of 0.5.0, which have no cursor. It returns the kinds of some tenants that may have
--- changed since a round. Tenants are in lower case, and the empty name stands for all.
+-- Serves a node during the migration from format 3, until its next proof gives it a cursor. It
+-- returns the kinds of some tenants that may have changed since a round. Tenants are in lower case,
+-- and the empty name stands for all.
 create function tenantry_outbox.peek(epoch text, handled bigint, tenants text[], kinds text[])
 returns table (tenant text, kind text) language plpgsql stable
 set enable_seqscan = off set jit = off set row_security = off
