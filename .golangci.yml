@@ -98,6 +98,7 @@ linters:
             - github.com/tenantry/tenantry/cache/dns
             - github.com/tenantry/tenantry/cache/realtime
             - github.com/tenantry/tenantry/cache/usertext
+            - github.com/tenantry/tenantry/cache/wakeup
           deny:
             - *no-cmd
             - *no-rpc
@@ -113,6 +114,9 @@ linters:
             - *no-otel
         cluster:
           files: ["${base-path}/cluster/**"]
+          list-mode: lax
+          allow: # it imports nothing of the product
+            - github.com/tenantry/tenantry/cache/wakeup
           deny:
             - *no-cmd
             - *no-rpc
@@ -186,6 +190,7 @@ linters:
             - github.com/cespare/xxhash/v2
             - github.com/tenantry/tenantry/cache/realtime
             - github.com/tenantry/tenantry/cache/usertext
+            - github.com/tenantry/tenantry/cache/wakeup
             - github.com/tenantry/tenantry/proto/gen/tenantry
             - github.com/tenantry/tenantry/rpc/client
             - github.com/tenantry/tenantry/rpc/internal/decision

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // Cluster is one node's membership in a cluster. Create it with [New] and run it once.
@@ -132,7 +134,7 @@ func (c *Cluster) sendMetadata(ctx context.Context, update updateFunc) {
 				c.updateNode(update)
 			}
 			if meta := c.members.selfMeta(); c.announced.Load() != string(meta.encode()) {
-				signal(c.metaChanged)
+				wakeup.Poke(c.metaChanged)
 			}
 		case <-ctx.Done():
 			return
@@ -205,7 +207,7 @@ func (c *Cluster) SetEpoch(epoch uint64) { c.setMeta(func(m *Meta) { m.Epoch = e
 
 func (c *Cluster) setMeta(set func(*Meta)) {
 	if c.members.updateSelf(func(m *Member) { set(&m.Meta) }) {
-		signal(c.metaChanged)
+		wakeup.Poke(c.metaChanged)
 	}
 }
 

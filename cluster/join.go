@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // joiner contacts seeds and lost members, in one sweep after another.
@@ -293,7 +295,7 @@ func (s *joinSchedule) memberLost() {
 	s.mu.Lock()
 	s.lastLoss, s.backoff, s.reachedNobody = time.Now(), minBackoff, true
 	s.mu.Unlock()
-	signal(s.wake)
+	wakeup.Poke(s.wake)
 }
 
 // recheck starts recheck sweeps, unless it did so recently.
@@ -305,7 +307,7 @@ func (s *joinSchedule) recheck() {
 	}
 	s.mu.Unlock()
 	if granted {
-		signal(s.wake)
+		wakeup.Poke(s.wake)
 	}
 }
 
@@ -323,7 +325,7 @@ func (s *joinSchedule) contactSoon(at netip.AddrPort) {
 		s.extra[at] = contactSweeps
 	}
 	s.mu.Unlock()
-	signal(s.wake)
+	wakeup.Poke(s.wake)
 }
 
 // beginSweep returns whether the sweep rechecks live members, and the addresses of contactSoon.

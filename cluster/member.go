@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // ID is a random number that each start of a node creates. It distinguishes a restarted node from
@@ -253,18 +255,10 @@ func (t *memberTable) change(f func() bool) bool {
 	t.mu.Unlock()
 	if changed {
 		for _, ch := range watchers {
-			signal(ch)
+			wakeup.Poke(ch)
 		}
 	}
 	return changed
-}
-
-// signal sends to a channel with capacity 1, unless a value is already waiting.
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }
 
 func (t *memberTable) selfMeta() Meta {

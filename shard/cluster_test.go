@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/wakeup"
 	"github.com/tenantry/tenantry/shard/ring"
 )
 
@@ -340,7 +341,7 @@ type fakeMembers struct {
 
 func newFakeMembers() *fakeMembers {
 	m := &fakeMembers{changed: make(chan struct{}, 1)}
-	notify(m.changed) // as the cluster does at the start
+	wakeup.Poke(m.changed) // as the cluster does at the start
 	return m
 }
 
@@ -356,7 +357,7 @@ func (m *fakeMembers) set(alive ...Peer) {
 	m.mu.Lock()
 	m.alive = slices.Clone(alive)
 	m.mu.Unlock()
-	notify(m.changed)
+	wakeup.Poke(m.changed)
 }
 
 // setReady sets members that are all ready.

@@ -15,6 +15,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
+	"github.com/tenantry/tenantry/cache/wakeup"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -197,7 +198,7 @@ func (b *fakeBus) Follow(tenants ...string) {
 			b.node.Confirmed(0, name)
 		})
 	}
-	notify(b.poke)
+	wakeup.Poke(b.poke)
 }
 
 func (b *fakeBus) Unfollow(tenants ...string) {
@@ -253,7 +254,7 @@ func (b *fakeBus) call(f func()) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.calls = append(b.calls, f)
-	notify(b.poke)
+	wakeup.Poke(b.poke)
 }
 
 // tenants returns the followed tenants, sorted.

@@ -5,6 +5,8 @@ import (
 	"container/heap"
 	"context"
 	"sync"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // task asks a worker to do what is due for a tenant.
@@ -54,7 +56,7 @@ func (q *queue) add(all ...task) {
 		heap.Push(&q.tasks, t)
 	}
 	q.mu.Unlock()
-	notify(q.ready)
+	wakeup.Poke(q.ready)
 }
 
 // process handles tasks until ctx ends. Several workers may run it.
@@ -81,17 +83,9 @@ func (q *queue) take() (t task, ok bool) {
 	}
 	t = heap.Pop(&q.tasks).(task)
 	if len(q.tasks) > 0 {
-		notify(q.ready)
+		wakeup.Poke(q.ready)
 	}
 	return t, true
-}
-
-// notify pokes a channel of capacity 1.
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // tasks is a [heap.Interface]. Within a rank, the most read tenant comes first, and then the task

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // WatchCommand starts a watch of [Node.WatchMany], or stops it.
@@ -96,7 +98,7 @@ func (n *Node) watchDoubts(ctx context.Context) (_ <-chan struct{}, stop func())
 				select {
 				case <-next:
 					next = c.Doubted()
-					notify(doubted)
+					wakeup.Poke(doubted)
 				case <-ctx.Done():
 					return
 				}
@@ -186,7 +188,7 @@ func (s *watchSet) wake(id uint64) {
 	s.mu.Lock()
 	s.addWoken(id)
 	s.mu.Unlock()
-	notify(s.poke)
+	wakeup.Poke(s.poke)
 }
 
 // wakeSoon is wake for a debit, which waits for the next ones unless it is the first for some time.
@@ -200,7 +202,7 @@ func (s *watchSet) wakeSoon(id uint64) {
 	}
 	wait := max(0, gatherTime-now.Sub(s.gatheredUntil))
 	s.gatheredUntil = now.Add(wait)
-	time.AfterFunc(wait, func() { notify(s.poke) })
+	time.AfterFunc(wait, func() { wakeup.Poke(s.poke) })
 }
 
 func (s *watchSet) addWoken(id uint64) {

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 	"unicode"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // conn is one of the subscriber's connections: its tenants, and one attachment after another.
@@ -71,7 +73,7 @@ func (c *conn) run(ctx context.Context) {
 			c.log.Warn("bus connection lost", "conn", c.id, "error", err)
 			logged = append(logged[max(0, len(logged)-maxReasons):], reason)
 		}
-		if !sleep(ctx, c.cfg.jitter(backoff)) {
+		if wakeup.Sleep(ctx, c.cfg.jitter(backoff)) != nil {
 			return
 		}
 		backoff = min(2*backoff, maxBackoff)
@@ -212,16 +214,4 @@ func (c *conn) denial() error {
 	}
 	return fmt.Errorf("the server does not permit the channels of %d of the tenants (NOPERM), so "+
 		"their reads go to the origin; the log names them; grant &%s*", n, c.names.start("TENANT"))
-}
-
-// sleep waits for d. It returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // echo is a PING or a beat that was sent and has not returned.
@@ -251,7 +253,7 @@ func (f *fences) request() <-chan struct{} {
 	defer f.mu.Unlock()
 	if f.waiting.done == nil {
 		f.waiting = fence{time.Now(), make(chan struct{})}
-		poke(f.due)
+		wakeup.Poke(f.due)
 		return f.waiting.done
 	}
 	f.next.since = time.Now()
@@ -275,6 +277,6 @@ func (f *fences) release() {
 	close(f.waiting.done)
 	f.waiting, f.next = f.next, fence{}
 	if f.waiting.done != nil {
-		poke(f.due)
+		wakeup.Poke(f.due)
 	}
 }

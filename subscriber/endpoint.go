@@ -10,6 +10,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/tenantry/tenantry/cache/realtime"
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // endpoint is the [locator] of [ModeStandalone]: one address, which may lead to another server at
@@ -185,7 +186,7 @@ func (s *Subscriber) checkAddress(ctx context.Context, timeout time.Duration) (t
 		default:
 			timedOut = took >= timeout
 			c.link.noteCheck(began)
-			poke(c.attachment.echoDue) // its own beat gives the proof
+			wakeup.Poke(c.attachment.echoDue) // its own beat gives the proof
 		}
 	}
 	return timedOut

@@ -1,6 +1,10 @@
 package subscriber
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
+)
 
 // A note is a short text for all subscribers on the bus. It travels at the end of a mark, so it
 // needs no further right. The first connection carries all notes: on a sharded bus, only its marks
@@ -18,7 +22,7 @@ const (
 func (s *Subscriber) SendNote(note string) {
 	select {
 	case s.unsentNotes <- note:
-		poke(s.conns[0].echoDue)
+		wakeup.Poke(s.conns[0].echoDue)
 	default:
 	}
 }
@@ -35,7 +39,7 @@ func (a *attachment) nextNote() string {
 	select {
 	case note := <-a.unsentNotes:
 		if len(a.unsentNotes) > 0 {
-			poke(a.echoDue)
+			wakeup.Poke(a.echoDue)
 		}
 		return noteStart + note
 	default:

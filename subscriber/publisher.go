@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // Publisher publishes events until Redis has acknowledged them. Calls from several goroutines share
@@ -232,7 +234,7 @@ func (p *Publisher) enqueue(ctx context.Context, e *pendingEvent, message func()
 	}
 	e.message = message()
 	p.queue = append(p.queue, e)
-	poke(p.enqueued)
+	wakeup.Poke(p.enqueued)
 	if !p.flushing {
 		p.flushing = true
 		p.flushes.Go(p.flush)

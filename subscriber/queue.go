@@ -1,6 +1,10 @@
 package subscriber
 
-import "sync"
+import (
+	"sync"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
+)
 
 // queued is an item on its way from the reader to the dispatcher.
 type queued struct {
@@ -68,7 +72,7 @@ func (q *queue) push(i queued) bool {
 		q.in = append(q.in, queued{kind: itemDropped})
 	}
 	q.mu.Unlock()
-	poke(q.wake)
+	wakeup.Poke(q.wake)
 	return kept
 }
 
@@ -119,13 +123,5 @@ func (q *queue) close() {
 	q.mu.Lock()
 	q.closed = true
 	q.mu.Unlock()
-	poke(q.wake)
-}
-
-// poke sends to a channel of capacity 1, unless it is full.
-func poke(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wakeup.Poke(q.wake)
 }

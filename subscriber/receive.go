@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // This file follows a message from the socket to the [Handler]: the attachment's reader puts it
@@ -193,7 +195,7 @@ func (d *dispatcher) onControlReply(item *queued) {
 	case item.kind == itemDenied:
 		d.fail(CauseConnection, fmt.Errorf("subscribe to heartbeats: %s", item.payload))
 	case d.beatState.CompareAndSwap(beatSubscribing, beatSubscribed):
-		poke(d.echoDue) // from now on, beats return
+		wakeup.Poke(d.echoDue) // from now on, beats return
 	default:
 		d.fail(CauseReconnect, errUnexpectedReply)
 	}
@@ -236,7 +238,7 @@ func (d *dispatcher) confirm(tenant string) {
 // requestProof requests an echo when no tenant blocks the missing proof anymore.
 func (d *dispatcher) requestProof() {
 	if d.lacksProof.Load() && d.subscriptions.allConfirmed() {
-		poke(d.echoDue)
+		wakeup.Poke(d.echoDue)
 	}
 }
 

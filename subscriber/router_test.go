@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // acknowledge answers HELLO as a master, and each PUBLISH, while isUp returns true.
@@ -103,7 +105,7 @@ func TestPublisherOutlastsDNSForAMinute(t *testing.T) {
 func TestPublisherWaitsForSlowDNS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
-			if !sleep(ctx, 2*time.Second) {
+			if wakeup.Sleep(ctx, 2*time.Second) != nil {
 				return nil, &net.DNSError{IsTimeout: true}
 			}
 			client, server := net.Pipe()

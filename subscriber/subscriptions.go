@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // subscriptions compares the tenants that a connection should follow with the commands that it has
@@ -86,7 +88,7 @@ func (r *subscriptions) follow(tenant string) {
 	if s.confirmed() && !s.has(inToConfirm) {
 		s.flags |= inToConfirm
 		r.toConfirm = append(r.toConfirm, tenant)
-		poke(r.wake)
+		wakeup.Poke(r.wake)
 	}
 	r.tenants[tenant] = r.markDirty(tenant, s)
 }
@@ -107,7 +109,7 @@ func (r *subscriptions) markDirty(tenant string, s subscription) subscription {
 	if s.needsCommand() && !s.has(inDirty) {
 		s.flags |= inDirty
 		r.dirty = append(r.dirty, tenant)
-		poke(r.commandsDue)
+		wakeup.Poke(r.commandsDue)
 	}
 	return s
 }
@@ -153,7 +155,7 @@ func (r *subscriptions) reset() {
 		}
 	}
 	r.unconfirmed = len(r.tenants)
-	poke(r.commandsDue)
+	wakeup.Poke(r.commandsDue)
 }
 
 // resubscribe replaces the topics within an attachment. As after a reset, every followed tenant
@@ -247,7 +249,7 @@ func (r *subscriptions) reply(tenant string, kind itemKind) outcome {
 	o := outcome{expected: true, wasDenied: s.has(denied)}
 	s.pending--
 	if r.pendingReplies--; r.pendingReplies == replyWindow-1 {
-		poke(r.commandsDue)
+		wakeup.Poke(r.commandsDue)
 	}
 	switch kind {
 	case itemDenied:
@@ -321,7 +323,7 @@ func (r *subscriptions) endConfirm() {
 	defer r.mu.Unlock()
 	r.confirming = ""
 	if len(r.dirty) > 0 {
-		poke(r.commandsDue)
+		wakeup.Poke(r.commandsDue)
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // Authenticator authenticates callers with a method that can change.
@@ -68,7 +70,7 @@ func (a *Authenticator) Replace(authenticate Authenticate, keys *Keys) {
 		keys = nil
 	}
 	a.method.Store(&method{authenticate, keys})
-	poke(a.replaced)
+	wakeup.Poke(a.replaced)
 }
 
 // Keys returns the keys that come from a URL, or nil.

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 const (
@@ -98,7 +100,7 @@ func (k *Keys) newer(ctx context.Context, old *keySet) *keySet {
 	if k.wanted == nil && k.url != "" && k.current.Load() == old &&
 		time.Since(k.refreshedAt) >= refreshPause {
 		k.wanted = make(chan struct{})
-		poke(k.changed)
+		wakeup.Poke(k.changed)
 	}
 	refreshed := k.wanted
 	k.mu.Unlock()
@@ -152,12 +154,4 @@ func (k *Keys) fetch(ctx context.Context) (*keySet, error) {
 		return nil, fmt.Errorf("%s: %w", k.url, err)
 	}
 	return set, nil
-}
-
-// poke wakes up the receiver of a channel with capacity 1.
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/wakeup"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
@@ -53,7 +54,7 @@ func (b *backlog) add(reads []*tenantryv1.SessionRead, now time.Time) {
 	if len(reads) == 0 {
 		return
 	}
-	defer notify(b.poke)
+	defer wakeup.Poke(b.poke)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	total := 0
@@ -90,7 +91,7 @@ func (b *backlog) take(now time.Time) (_ *tenantryv1.SessionRead, isRefused bool
 		b.passed++
 	}
 	b.count(-next.bytes)
-	notify(b.drained)
+	wakeup.Poke(b.drained)
 	return next.read, isRefused
 }
 

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/wakeup"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 )
 
@@ -44,13 +45,6 @@ func newOutbox(all *budget) *outbox {
 	return &outbox{all: all, poke: make(chan struct{}, 1), drained: make(chan struct{}, 1)}
 }
 
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // add queues an event, even if the outbox is full. Sent may be nil. It is called when the event has
 // left the outbox.
 func (o *outbox) add(e *tenantryv1.SessionEvent, sent func()) {
@@ -74,7 +68,7 @@ func (o *outbox) add(e *tenantryv1.SessionEvent, sent func()) {
 }
 
 // flush makes the sender take all that waits.
-func (o *outbox) flush() { notify(o.poke) }
+func (o *outbox) flush() { wakeup.Poke(o.poke) }
 
 // flushSoon flushes within gatherTime. It does so at once before waiting events fill the outbox.
 func (o *outbox) flushSoon() {
@@ -115,7 +109,7 @@ func (o *outbox) awaitRoom(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
-	notify(o.drained) // another goroutine may wait too
+	wakeup.Poke(o.drained) // another goroutine may wait too
 	return nil
 }
 
@@ -161,7 +155,7 @@ func (o *outbox) free(p *parcel) {
 	for _, sent := range p.sent {
 		sent()
 	}
-	notify(o.drained)
+	wakeup.Poke(o.drained)
 }
 
 // close discards all events, also later ones. The context of run has ended, so that no event goes

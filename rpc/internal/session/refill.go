@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/wakeup"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/feed"
@@ -78,7 +79,7 @@ func (f *follower) Inputs(copies []*tenantryv1.SessionCopy, at time.Time) {
 	if f.refill.answered == nil {
 		return
 	}
-	notify(f.refill.answered)
+	wakeup.Poke(f.refill.answered)
 	if len(copies) == 0 {
 		return
 	}

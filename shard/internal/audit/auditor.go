@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // Config configures an [Auditor]. All fields except Registerer are required.
@@ -117,7 +118,7 @@ func (a *Auditor) Run(ctx context.Context) {
 	if a.cfg.PerSecond > 0 {
 		running.Go(func() { a.takeSamples(ctx) })
 	}
-	for sleep(ctx, renewInterval) == nil {
+	for wakeup.Sleep(ctx, renewInterval) == nil {
 		a.cfg.Cache.RenewObserver()
 		a.reads.sweep()
 		a.noteAbsences()
@@ -164,7 +165,7 @@ func (a *Auditor) takeSamples(ctx context.Context) {
 			turn++
 		}
 		if !ok {
-			_ = sleep(ctx, idleTime)
+			_ = wakeup.Sleep(ctx, idleTime)
 			continue
 		}
 		if a.limiter.Wait(ctx) != nil {
@@ -262,15 +263,7 @@ type pace = func(context.Context) error
 func (a *Auditor) awaitTurn(ctx context.Context, it item, wait pace) error {
 	err := wait(ctx)
 	for left := time.Second; err == nil && left > 0 && !a.hasRoom(it); left -= idleTime {
-		err = sleep(ctx, idleTime)
+		err = wakeup.Sleep(ctx, idleTime)
 	}
 	return err
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }

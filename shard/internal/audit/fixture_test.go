@@ -14,6 +14,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 const maxLag = 10 * time.Second
@@ -97,7 +98,7 @@ func (f *fixture) Write(line []byte) (n int, err error) {
 func (f *fixture) every(d time.Duration, do func()) {
 	f.running.Go(func() {
 		do()
-		for sleep(f.ctx, d) == nil {
+		for wakeup.Sleep(f.ctx, d) == nil {
 			do()
 		}
 	})

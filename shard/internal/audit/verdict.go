@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // Verdict is the result of a comparison.
@@ -89,7 +90,7 @@ func (a *Auditor) firstLook(c *comparison) Verdict {
 
 // judge waits for a late event, then decides a difference, counts it, and heals it.
 func (a *Auditor) judge(ctx context.Context, c *comparison, wait pace) (v Verdict, err error) {
-	if err := sleep(ctx, a.patience(c.kind)-time.Since(c.at)); err != nil {
+	if err := wakeup.Sleep(ctx, a.patience(c.kind)-time.Since(c.at)); err != nil {
 		return NotFresh, err
 	}
 	v = Disagreed
@@ -156,7 +157,7 @@ func (a *Auditor) secondLook(ctx context.Context, c *comparison, wait pace) (Ver
 			a.nameVolatile(c.kind, fields[0])
 			return Volatile, nil
 		}
-		if err := sleep(ctx, minAge); err != nil {
+		if err := wakeup.Sleep(ctx, minAge); err != nil {
 			return NotFresh, err
 		}
 		last = next
@@ -279,6 +280,6 @@ func (a *Auditor) afterRest(c *comparison) pace {
 	return func(ctx context.Context) error {
 		rest := max(restTime-time.Since(c.at), a.reads.restLeft(c.item))
 		a.budget.payRead()
-		return cmp.Or(sleep(ctx, rest), a.limiter.Wait(ctx))
+		return cmp.Or(wakeup.Sleep(ctx, rest), a.limiter.Wait(ctx))
 	}
 }

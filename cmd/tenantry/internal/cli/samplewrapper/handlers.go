@@ -15,6 +15,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 const (
@@ -32,7 +34,7 @@ func (w *Wrapper) get(f *family) http.HandlerFunc {
 			return
 		}
 		r, ok := w.store.get(at, key)
-		wait(req.Context(), w.cfg.Latency)
+		_ = wakeup.Sleep(req.Context(), w.cfg.Latency)
 		if !ok {
 			writeError(rw, http.StatusNotFound, fmt.Sprintf("tenant %s does not have this item", at.tenant))
 			return
@@ -55,7 +57,7 @@ func (w *Wrapper) list(f *family) http.HandlerFunc {
 			return
 		}
 		body, more := w.page(f, at, max(int(page), 1))
-		wait(req.Context(), w.cfg.Latency)
+		_ = wakeup.Sleep(req.Context(), w.cfg.Latency)
 		if more {
 			rw.Header().Set("Link", fmt.Sprintf(`<%s?page=%d>; rel="next"`, req.URL.EscapedPath(),
 				max(page, 1)+1))
@@ -84,7 +86,7 @@ func (w *Wrapper) getLog(name string) http.HandlerFunc {
 		if !ok {
 			return
 		}
-		wait(req.Context(), w.cfg.Latency)
+		_ = wakeup.Sleep(req.Context(), w.cfg.Latency)
 		serve(rw, req, encode(map[string]any{
 			"tenant": tenant, "log": name, "path": req.PathValue("path"), "query": req.URL.RawQuery,
 			"entries": []map[string]any{
@@ -209,7 +211,7 @@ func (w *Wrapper) tenant(rw http.ResponseWriter, req *http.Request) (string, boo
 		return "", false
 	}
 	if !w.hasTenant(tenant) {
-		wait(req.Context(), w.cfg.Latency)
+		_ = wakeup.Sleep(req.Context(), w.cfg.Latency)
 		writeError(rw, http.StatusNotFound, "unknown tenant")
 		return "", false
 	}

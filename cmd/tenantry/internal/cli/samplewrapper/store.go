@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // record is the data of an item: the JSON text of each field, so that numbers keep their decimals.
@@ -482,7 +484,7 @@ func (o *outbox) run(ctx context.Context) error {
 				continue
 			}
 		}
-		wait(ctx, pause)
+		_ = wakeup.Sleep(ctx, pause)
 		pause = min(2*pause, maxPause)
 	}
 }
@@ -499,17 +501,4 @@ func (o *outbox) retry(ctx context.Context, e event) bool {
 	}
 	o.release()
 	return true
-}
-
-// wait returns after d, or when ctx ends.
-func wait(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 const (
@@ -139,7 +141,7 @@ func (w *Writer) Write(line []byte) (int, error) {
 		w.unwritten += countLines(line)
 	}
 	w.mu.Unlock()
-	poke(w.wake)
+	wakeup.Poke(w.wake)
 	return len(line), nil
 }
 
@@ -153,7 +155,7 @@ func (w *Writer) drop(lines uint64, cause error) {
 	w.dropped += lines
 	w.unreported += lines
 	w.cause = cause
-	poke(w.lost)
+	wakeup.Poke(w.lost)
 }
 
 // Metric returns a counter of the dropped lines.
@@ -170,18 +172,10 @@ func (w *Writer) Close() {
 	w.mu.Lock()
 	w.closed = true
 	w.mu.Unlock()
-	poke(w.wake)
+	wakeup.Poke(w.wake)
 	select {
 	case <-w.ended:
 	case <-time.After(closeTimeout):
-	}
-}
-
-// poke never waits.
-func poke(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

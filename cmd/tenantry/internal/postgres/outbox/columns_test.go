@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/tenantry/tenantry/cache/wakeup"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres/sqltext"
 )
 
@@ -310,7 +311,7 @@ func TestMigrationWaitsForWriters(t *testing.T) {
 			go migration.Wait() // ends ctx
 			const waits = "select 1 from pg_locks where relation = 'members'::regclass and not granted"
 			for writer.exec(waits) == "" {
-				if !sleep(ctx, 10*time.Millisecond) {
+				if wakeup.Sleep(ctx, 10*time.Millisecond) != nil {
 					t.Fatalf("the migration has not waited: %v", migration.Wait())
 				}
 			}
