@@ -38,7 +38,7 @@ func TestWrongKeysEvictNoValue(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, c.budget, func(f *fixture) {
-				f.withoutSchedule()
+				f.withoutList()
 				kind := f.user
 				if c.critical {
 					kind = f.cost
@@ -77,7 +77,7 @@ func TestFullTenantRemembersABusyWrongKey(t *testing.T) {
 // Operations without a price are absences, on which decisions rest.
 func TestCriticalAbsencesOutrankReferenceValues(t *testing.T) {
 	inBubble(t, tenantBudget(32<<10), func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		f.putKeys(f.user, "profile", 300)
 		f.readKeys(f.tenant, f.user, "profile", 300)
 		f.readKeys(f.tenant, f.cost, "free", 100)
@@ -90,7 +90,7 @@ func TestCriticalAbsencesOutrankReferenceValues(t *testing.T) {
 
 func TestFloodOfWrongKeysLeavesNothingBehind(t *testing.T) {
 	inBubble(t, tenantBudget(32<<10), func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		f.user.NoLag = true // as for a query
 		f.readKeys(f.tenant, f.user, "wrong", 1000)
 		f.tenant.Doubt()

@@ -20,7 +20,7 @@ func tenantBudget(bytes int64) func(*Config) {
 
 func TestReferenceEntriesAreEvictedFirst(t *testing.T) {
 	inBubble(t, tenantBudget(16<<10), func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		for i := range 20 {
 			f.origin.put("cost", fmt.Sprint("k", i), doc("1", 1))
 			f.want(f.cost, fmt.Sprint("k", i), "1 fresh origin")

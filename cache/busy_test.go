@@ -40,7 +40,7 @@ func TestEventDuringAReadSparesEarlierCallers(t *testing.T) {
 		for name, options := range map[string]ReadOptions{"read": {}, "decision": onBothSides} {
 			t.Run(e.name+", "+name, func(t *testing.T) {
 				withOld(t, nil, func(f *fixture) {
-					f.withoutSchedule()
+					f.withoutList()
 					f.origin.delay(originLatency)
 					later := make(chan Answer, 1)
 					time.AfterFunc(originLatency/2, func() {

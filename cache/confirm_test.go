@@ -10,7 +10,7 @@ import (
 func TestUnversionedValueIsConfirmed(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.put("cost", "a", doc("2.5", 0))
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.set("a", "3.0", 0)
@@ -32,7 +32,7 @@ func TestUnversionedValueIsConfirmed(t *testing.T) {
 func TestRemovalIsConfirmed(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.tenant.Apply(Change{Kind: f.cost, Key: "a", Effect: Remove, Version: 2, Versioned: true})

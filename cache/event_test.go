@@ -55,10 +55,9 @@ func TestEventBeatsFillWithoutABody(t *testing.T) {
 // that began before the change.
 func TestOldEventBeatsFill(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
 		f.origin.delay(100 * time.Millisecond)
 		var running sync.WaitGroup
-		running.Go(func() { f.want(f.cost, "a", "absent fresh origin") })
+		running.Go(func() { f.wantItem(f.cost, "a", "absent fresh origin") })
 		synctest.Wait()
 		f.origin.put("cost", "a", doc("1", 1))
 		f.origin.delay(50 * time.Millisecond)
@@ -167,7 +166,6 @@ func TestLateEventIsProvisional(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, nil, func(f *fixture) {
-				f.withoutSchedule()
 				before(f)
 				f.origin.put("cost", "a", doc("9", 9))
 				f.set("a", "5", 5)
@@ -182,9 +180,8 @@ func TestLateEventIsProvisional(t *testing.T) {
 func TestNextVersionIsFresh(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("1", 1))
-		f.want(f.cost, "a", "1 fresh origin")
+		f.wantItem(f.cost, "a", "1 fresh origin")
 		f.invalidate(f.cost, "a", 2)
 		f.set("a", "3", 3)
 		f.prove(50 * time.Minute)

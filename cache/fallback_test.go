@@ -46,7 +46,6 @@ func TestEntriesOutlastTheOrigin(t *testing.T) {
 
 func TestDecisionWaitsForOneTimeoutOnly(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
 		for _, key := range []string{"status", "role"} {
 			f.origin.put("cost", key, doc("1", 0))
 		}
@@ -66,7 +65,7 @@ func TestDecisionWaitsForOneTimeoutOnly(t *testing.T) {
 // The importer has no claim, so only the exporter knows of the recheck.
 func TestImportedRecheckOutlastsNoOutage(t *testing.T) {
 	withOld(t, func(c *Config) { c.MaxOutage = time.Hour }, func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		f.invalidate(f.cost, "k", 0)
 		f.want(f.cost, "k", "old fresh origin")
 		joined := f.join()

@@ -65,15 +65,14 @@ func newFixture(t *testing.T, configure func(*Config)) *fixture {
 	f.cache = New(cfg)
 	f.bus = f.cache.NewBusState()
 	f.tenant = f.cache.NewTenant("acme", f.bus)
-	f.tenant.ScheduleLists()
 	return f
 }
 
 // withoutLag turns second reads and disputes off, as "origin.max_lag: 0s" does. Call it first.
 func (f *fixture) withoutLag() { f.cache.lag = late.NewRule(0, promisedBound) }
 
-// withoutSchedule makes each miss read its item, and leaves the lists to the test. Call it first.
-func (f *fixture) withoutSchedule() { f.tenant.scheduled = false }
+// withoutList takes the list from the costs, so that each miss reads its item. Call it first.
+func (f *fixture) withoutList() { f.cost.Listed = false }
 
 // start runs the cache and subscribes the tenant. The result stops the cache and checks the
 // charges.
@@ -113,6 +112,12 @@ func (f *fixture) read(k *Kind, key string, o ReadOptions) (Answer, error) {
 func (f *fixture) want(k *Kind, key, want string) {
 	f.Helper()
 	f.wantWith(k, key, ReadOptions{}, want)
+}
+
+// wantItem is want for a read that asks the origin for its item, and waits for no list.
+func (f *fixture) wantItem(k *Kind, key, want string) {
+	f.Helper()
+	f.wantWith(k, key, ReadOptions{HasMaxAge: true}, want)
 }
 
 func (f *fixture) wantWith(k *Kind, key string, o ReadOptions, want string) {
@@ -175,6 +180,9 @@ func (t *Tenant) readList(ctx context.Context, k *Kind) error {
 // load reads the list of costs.
 func (f *fixture) load() {
 	f.Helper()
+	if !f.cost.Listed {
+		f.Fatal("the costs have no list")
+	}
 	if err := f.tenant.readList(f.Context(), f.cost); err != nil {
 		f.Fatal(err)
 	}

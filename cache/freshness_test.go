@@ -11,7 +11,7 @@ var errDown = errors.New("refused")
 func TestFreshByProofOrBound(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.prove(30 * time.Minute)
@@ -100,7 +100,7 @@ func TestDoubtCausesRevalidation(t *testing.T) {
 // FRESH only for the bound.
 func TestReadDoesNotClearALaterDoubt(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.delay(time.Second)
 		f.origin.put("cost", "a", doc("2.5", 1))
 		go func() {
@@ -115,7 +115,7 @@ func TestReadDoesNotClearALaterDoubt(t *testing.T) {
 
 func TestOriginDown(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.origin.put("user", "u", doc("{}", 0))
 		f.want(f.cost, "a", "2.5 fresh origin")
@@ -192,7 +192,7 @@ func TestMaxStaleOfAnInvalidatedValue(t *testing.T) {
 func TestNegativeTTL(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
+		f.withoutList()
 		f.want(f.cost, "a", "absent fresh origin")
 		f.want(f.cost, "a", "absent fresh memory")
 		f.origin.put("cost", "a", doc("2.5", 1))
@@ -227,7 +227,7 @@ func TestDoubtOfOneKindLeavesTheOthersCurrent(t *testing.T) {
 // A read that began before the doubt may lack the change of the refused event.
 func TestDoubtOfOneKindConcernsReadsInFlight(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.put("cost", "a", doc("1", 1))
 		f.origin.delay(time.Second)
 		time.AfterFunc(time.Second/2, func() { f.tenant.DoubtKinds([]*Kind{f.cost}) })

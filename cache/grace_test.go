@@ -189,7 +189,6 @@ func (f *fixture) wantTaking(d time.Duration, want string) {
 
 func TestGraceWaitsForOneTimeoutOnly(t *testing.T) {
 	withGrace(t, func(f *fixture) {
-		f.withoutSchedule()
 		f.origin.delay(time.Hour)
 		f.wantTaking(requestTimeout, graced)
 		time.Sleep(5 * time.Second)
@@ -208,7 +207,6 @@ func TestGraceWaitsForOneTimeoutOnly(t *testing.T) {
 func TestGraceLearnsFromOtherTenants(t *testing.T) {
 	for others, took := range map[int]time.Duration{2: requestTimeout, 3: gracePatience} {
 		withGrace(t, func(f *fixture) {
-			f.withoutSchedule()
 			f.origin.delay(time.Hour)
 			for range others {
 				other := *f
@@ -268,7 +266,7 @@ func TestGraceFollowsTheModel(t *testing.T) {
 
 func followGrace(f *fixture, random *rand.Rand) {
 	f.withoutLag()
-	f.withoutSchedule()
+	f.withoutList()
 	f.cache.SetGrace(time.Minute)
 	var rightAt time.Time
 	var isDoubted, isOld bool

@@ -262,8 +262,6 @@ func TestImportThatOverflowsFails(t *testing.T) {
 
 func TestHandoffsDoNotExtendTheTTL(t *testing.T) {
 	inPairBubble(t, nil, func(a, b *fixture) {
-		a.withoutSchedule()
-		b.withoutSchedule()
 		a.origin.put("cost", "a", doc("2", 2))
 		b.origin.put("cost", "a", doc("3", 3))
 		a.load()

@@ -71,7 +71,6 @@ func TestVersionGoesBackDuringALoad(t *testing.T) {
 			inPairBubble(t, nil, func(from, to *fixture) {
 				from.withoutLag()
 				to.withoutLag()
-				to.withoutSchedule()
 				from.origin.put("cost", "a", doc("old", 7))
 				from.load()
 				from.prove(5 * time.Second)
@@ -89,17 +88,15 @@ func TestVersionGoesBackDuringALoad(t *testing.T) {
 func TestLaterReadBeatsCompleteness(t *testing.T) {
 	inPairBubble(t, nil, func(from, to *fixture) {
 		from.withoutLag()
-		from.withoutSchedule()
 		to.withoutLag()
-		to.withoutSchedule()
 		to.origin.put("cost", "old", doc("1", 1))
-		to.want(to.cost, "old", "1 fresh origin")
+		to.wantItem(to.cost, "old", "1 fresh origin")
 		time.Sleep(time.Second)
 		from.load()
 		from.prove(10 * time.Second)
 		to.prove(0)
 		to.origin.put("cost", "new", doc("1", 1))
-		to.want(to.cost, "new", "1 fresh origin")
+		to.wantItem(to.cost, "new", "1 fresh origin")
 		time.Sleep(time.Second)
 		to.importFrom(from)
 		to.wantPeek(to.cost, "new", "1 fresh memory")
@@ -411,9 +408,7 @@ func TestImportThatLosesEntries(t *testing.T) {
 			inPairBubble(t, nil, func(from, to *fixture) {
 				from.withoutLag()
 				to.withoutLag()
-				from.withoutSchedule()
-				to.withoutSchedule()
-				to.want(to.cost, "mine", "absent fresh origin")
+				to.wantItem(to.cost, "mine", "absent fresh origin")
 				from.origin.put("cost", "a", doc("1", 1))
 				from.origin.put("cost", "b", doc("1", 1))
 				from.load()

@@ -119,7 +119,7 @@ func fetchFirstLists(t *Tenant) {
 		return
 	}
 	for _, k := range t.cache.kinds.Load().inUse {
-		if k.Class != Critical || !k.Listed {
+		if !k.isScheduled() {
 			continue
 		}
 		s := t.stores.ensure(k)

@@ -152,7 +152,6 @@ func TestEntryWhoseSecondReadIsLateStopsBeingFresh(t *testing.T) {
 func TestImportRenewsCurrentEntries(t *testing.T) {
 	for _, withEvent := range []bool{false, true} {
 		withCosts(t, 2, nil, func(f *fixture) {
-			f.withoutSchedule()
 			joined := f.join()
 			f.load()
 			joined.takeOver(f)

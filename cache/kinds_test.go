@@ -30,7 +30,6 @@ func (f *fixture) replaceKinds(next ...*Kind) []*Kind {
 
 func TestChangedKindIsEmptyAndOthersStay(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("1", 1))
 		f.origin.put("user", "a", doc("ann", 1))
 		f.load()
@@ -51,7 +50,7 @@ func TestChangedKindIsEmptyAndOthersStay(t *testing.T) {
 		}
 		f.checkCharges()
 		f.want(f.user, "a", "ann fresh memory") // within the bound
-		f.want(inUse[1], "a", "1 fresh origin")
+		f.wantItem(inUse[1], "a", "1 fresh origin")
 		f.want(inUse[1], "a", "1 fresh memory")
 		f.want(inUse[1], "missing", "absent fresh origin") // the old list proves nothing
 	})

@@ -139,7 +139,6 @@ func TestOriginWinsAfterMaxLag(t *testing.T) {
 
 func TestLateListLacksNewItem(t *testing.T) {
 	withOld(t, nil, func(f *fixture) {
-		f.withoutSchedule()
 		f.set("value", "new", 1)
 		f.invalidate(f.cost, "version", 1)
 		f.invalidate(f.cost, "bare", 0)
@@ -149,7 +148,7 @@ func TestLateListLacksNewItem(t *testing.T) {
 		f.want(f.cost, "version", "absent stale memory")
 		f.origin.put("cost", "bare", doc("new", 1))
 		f.pass(2200 * time.Millisecond)
-		f.wantPeek(f.cost, "bare", "new fresh memory")
+		f.want(f.cost, "bare", "new fresh origin")
 	})
 }
 
@@ -183,7 +182,7 @@ func TestDecisionWithVersionsOfAnotherScale(t *testing.T) {
 func TestBlindEvent(t *testing.T) {
 	for _, lag := range []time.Duration{2 * time.Second, 9900 * time.Millisecond} {
 		withOld(t, nil, func(f *fixture) {
-			f.withoutSchedule()
+			f.withoutList()
 			for _, k := range []*Kind{f.cost, f.user} {
 				f.invalidate(k, "k", 0)
 				f.want(k, "k", "old fresh origin")
@@ -289,8 +288,7 @@ func TestCachedResponseNeverWins(t *testing.T) {
 func TestCachedResponseCountsAtItsAge(t *testing.T) {
 	for _, key := range []string{"k", "missing"} {
 		withOld(t, behindCache(time.Hour), func(f *fixture) {
-			f.withoutSchedule()
-			f.read(f.cost, key, ReadOptions{})
+			f.read(f.cost, key, ReadOptions{HasMaxAge: true})
 			f.load()
 			f.evictAll()
 			f.pass(20 * time.Second)
@@ -416,7 +414,6 @@ func TestAgreeingValueWithVersionOfAnotherScale(t *testing.T) {
 func (f *fixture) join() *fixture {
 	joined := *f
 	joined.tenant = f.cache.NewTenant("acme", f.bus)
-	joined.tenant.scheduled = f.tenant.scheduled
 	joined.subscribe()
 	return &joined
 }
@@ -513,19 +510,25 @@ func TestDecisionThatWaitedSaysOrigin(t *testing.T) {
 	})
 }
 
+// While the list fails, a few entries get their own second reads. Many wait for its next try, and
+// end meanwhile.
 func TestFirstReadsAreVerifiedWithoutList(t *testing.T) {
-	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
-		f.origin.listFault = errDown
-		for i := range 40 {
-			f.want(f.cost, fmt.Sprint(i), "absent fresh origin")
-		}
-		f.origin.put("cost", "0", doc("missed", 1))
-		f.pass(testMaxLag + time.Second)
-		f.wantPeek(f.cost, "0", "missed fresh memory")
-		f.pass(testMaxLag)
-		f.wantReads(f.cost, "", 1)
-	})
+	for items, want := range map[int]string{10: "missed fresh memory", 40: "nothing"} {
+		inBubble(t, nil, func(f *fixture) {
+			f.origin.listFault = &FaultError{Reason: reasonStatus, Err: errDown}
+			if err := f.tenant.Refresh(f.Context(), f.cost, noWait); err == nil {
+				f.Fatal("the list has not failed")
+			}
+			for i := range items {
+				f.wantItem(f.cost, fmt.Sprint(i), "absent fresh origin")
+			}
+			f.origin.put("cost", "0", doc("missed", 1))
+			f.pass(testMaxLag + promisedBound)
+			f.wantPeek(f.cost, "0", want)
+			f.pass(testMaxLag)
+			f.wantReads(f.cost, "", 1)
+		})
+	}
 }
 
 func TestFewEventsDoNotReadLongList(t *testing.T) {
@@ -575,7 +578,7 @@ func TestOriginGoesBackAfterItHasAgreed(t *testing.T) {
 
 func TestLaterBlindEventDoesNotPutOffHealing(t *testing.T) {
 	withOld(t, nil, func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		f.invalidate(f.cost, "k", 0)
 		f.pass(6 * time.Second)
 		f.invalidate(f.cost, "k", 0)

@@ -46,7 +46,6 @@ func TestCompletenessIsVoided(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, nil, func(f *fixture) {
-				f.withoutSchedule()
 				f.origin.put("cost", "a", doc("2.5", 1))
 				f.load()
 				f.origin.put("cost", "b", doc("1", 3))
@@ -60,7 +59,6 @@ func TestCompletenessIsVoided(t *testing.T) {
 func TestListRemovesMissingEntries(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.origin.put("cost", "b", doc("1", 1))
 		f.load()
@@ -214,12 +212,11 @@ func TestOverflowRestartsTheList(t *testing.T) {
 // After an overflow, any document of the list may be older than an event.
 func TestOverflownListKeepsNothing(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
 		f.origin.pageSize = 1
 		keys := []string{"a", "b"}
 		for _, key := range keys {
 			f.origin.put("cost", key, doc("1", 0))
-			f.want(f.cost, key, "1 fresh origin")
+			f.wantItem(f.cost, key, "1 fresh origin")
 		}
 		f.origin.delay(time.Second)
 		var loading sync.WaitGroup
@@ -362,7 +359,6 @@ func TestUnchangedListVerifiesItsEntries(t *testing.T) {
 func TestUnchangedListExtendsTheTTL(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
 		f.origin.put("cost", "a", doc("1", 1))
 		for range 4 {
 			f.load()

@@ -70,7 +70,7 @@ func (t *Tenant) Copies(kinds []*Kind) (copies []Copy, isLoaded bool) {
 // awaitsList reports whether the first list of a generation is due, and has not failed. Callers
 // hold the tenant's mutex.
 func (t *Tenant) awaitsList(k *Kind) bool {
-	if !t.schedules(k) {
+	if !k.isScheduled() {
 		return false
 	}
 	s := t.stores.get(k)

@@ -17,9 +17,8 @@ func withRelayedCosts(t *testing.T, class Class, test func(f *fixture)) {
 		c.Kinds[0].NoLag = true
 	}
 	withCosts(t, 1, relay, func(f *fixture) {
-		f.withoutSchedule()
-		f.want(f.cost, "0", "1 fresh origin")
-		f.want(f.cost, "none", "absent fresh origin")
+		f.wantItem(f.cost, "0", "1 fresh origin")
+		f.wantItem(f.cost, "none", "absent fresh origin")
 		test(f)
 	})
 }

@@ -80,7 +80,7 @@ func TestMissSparesACongestedOriginItsItem(t *testing.T) {
 func TestLowerResultExtendsNoUnconfirmedValue(t *testing.T) {
 	inBubble(t, withTimeout(3*time.Second), func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.put("cost", "k", doc("old", 9))
 		f.prove(time.Minute)
 		f.want(f.cost, "k", "old fresh origin")

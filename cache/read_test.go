@@ -15,7 +15,7 @@ import (
 func TestMaxAge(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.put("cost", "a", doc("2.5", 1))
 		f.want(f.cost, "a", "2.5 fresh origin")
 		f.prove(10 * time.Second)
@@ -106,7 +106,7 @@ func TestForgedAnswersShareReads(t *testing.T) {
 
 func TestConcurrentReadsShareOneOriginRead(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.delay(50 * time.Millisecond)
 		f.origin.put("cost", "a", doc("2.5", 1))
 		var reads sync.WaitGroup
@@ -155,7 +155,7 @@ func TestReadThroughHonorsItsContext(t *testing.T) {
 
 func TestHangingOriginReadTimesOut(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.delay(time.Hour)
 		took := f.duration(func() { f.want(f.cost, "a", "*cache.UnavailableError") })
 		if took != requestTimeout {

@@ -74,9 +74,8 @@ func TestFailedRefreshIsRetriedBeforeTheTTLEnds(t *testing.T) {
 func TestListedEntriesAreRefreshedLater(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
 		f.origin.put("cost", "hot", doc("1", 1))
-		f.want(f.cost, "hot", "1 fresh origin")
+		f.wantItem(f.cost, "hot", "1 fresh origin")
 		ttl := f.ttl(f.cost, "hot")
 		f.prove(ttl * 9 / 10)
 		f.want(f.cost, "hot", "1 fresh memory")

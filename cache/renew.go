@@ -11,7 +11,7 @@ import (
 )
 
 // Loader is the node that runs a cache. The cache renews a current list by itself. It leaves the
-// other lists of [Tenant.ScheduleLists] to the loader, because another node may have them.
+// other lists of critical kinds to the loader, because another node may have them.
 type Loader interface {
 	// Follows reports whether another node reads the lists of a tenant, so that the loader also sees
 	// to the current ones. It must not wait.

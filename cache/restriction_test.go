@@ -6,7 +6,7 @@ func TestOnlyTheOriginLiftsARestriction(t *testing.T) {
 	const restricted, free = `{"except":["a"]}`, `{"except":[]}`
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
+		f.withoutList()
 		f.cost.Restriction = `"except":["`
 		f.origin.put("cost", "a", doc(restricted, 1))
 		f.want(f.cost, "a", restricted+" fresh origin")

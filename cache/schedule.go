@@ -67,14 +67,11 @@ func (t *Tenant) ListState(kind *Kind) ListState {
 	}
 }
 
-// ScheduleLists keeps the lists of the critical kinds loaded. The caller must run [Tenant.Refresh]
-// for each one that is due and not current; see [Loader]. A miss may then wait for a list in place
-// of its item. Call it before the first read.
-func (t *Tenant) ScheduleLists() { t.scheduled = true }
+// isScheduled reports whether a node keeps the kind's list loaded. Its [Loader] runs
+// [Tenant.Refresh] for one that is due and not current. A miss may wait for it in place of an item.
+func (k *Kind) isScheduled() bool { return k.Class == Critical && k.Listed }
 
-func (t *Tenant) schedules(k *Kind) bool { return t.scheduled && k.Class == Critical && k.Listed }
-
-func (l *listState) isScheduled() bool { return l.store.tenant.schedules(l.store.kind) }
+func (l *listState) isScheduled() bool { return l.store.kind.isScheduled() }
 
 // Want records that somebody needs a kind of the tenant, as a read does.
 func (t *Tenant) Want(kind *Kind) {

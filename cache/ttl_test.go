@@ -85,7 +85,7 @@ func (f *fixture) ttl(k *Kind, key string) time.Duration {
 func TestAdaptiveTTLIgnoresAbsencesAndCriticalKinds(t *testing.T) {
 	inBubble(t, withAdaptiveTTL, func(f *fixture) {
 		f.withoutLag()
-		f.withoutSchedule()
+		f.withoutList()
 		f.origin.put("cost", "a", doc("1", 1))
 		for range 3 * adaptWindow {
 			f.want(f.user, "missing", "absent fresh origin")

@@ -120,7 +120,6 @@ func (s *tenantSet) activateIf(name string, idle time.Duration, known announced,
 		t.exists = s.refuted.has(name)
 		s.refuted.remove(name)
 		t.cache.SetLastRead(idle)
-		t.cache.ScheduleLists()
 		if t.pinned {
 			t.cache.KeepLists()
 		}

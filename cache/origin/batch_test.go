@@ -260,7 +260,6 @@ func TestRoundCostsOneStatement(t *testing.T) {
 		var tenants []*cache.Tenant
 		for i := range 30 {
 			tenant := c.NewTenant(fmt.Sprint(i), bus)
-			tenant.ScheduleLists()
 			tenant.BeginGeneration()
 			tenant.Want(d.kind)
 			tenants = append(tenants, tenant)
