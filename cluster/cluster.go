@@ -201,10 +201,6 @@ func (c *Cluster) SetState(s State) { c.setMeta(func(m *Meta) { m.State = s }) }
 // SetBusLive announces whether this node's connection to the bus is live. It does not wait.
 func (c *Cluster) SetBusLive(live bool) { c.setMeta(func(m *Meta) { m.BusLive = live }) }
 
-// SetEpoch announces the epoch of this node's ring. It does not wait. Avoid it in large clusters:
-// if all n members announce a new ring, each of them passes on n messages.
-func (c *Cluster) SetEpoch(epoch uint64) { c.setMeta(func(m *Meta) { m.Epoch = epoch }) }
-
 func (c *Cluster) setMeta(set func(*Meta)) {
 	if c.members.updateSelf(func(m *Member) { set(&m.Meta) }) {
 		wakeup.Poke(c.metaChanged)

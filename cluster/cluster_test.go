@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -115,19 +116,19 @@ func TestMetadataReachesAllMembers(t *testing.T) {
 		nodes := startCluster(t, net, 5, Config{})
 		nodes[3].SetState(Ready)
 		nodes[3].SetBusLive(true)
-		nodes[3].SetEpoch(0xfedcba9876543210)
+		nodes[3].setVersion(7)
 		want := nodes[3].member("n4").Meta
-		if want.State != Ready || !want.BusLive || want.Epoch != 0xfedcba9876543210 {
+		if want.State != Ready || !want.BusLive || want.Version != "7" {
 			t.Fatalf("the node itself sees %+v", want)
 		}
 		within(t, time.Second, "all see the new metadata", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *node) bool { return n.member("n4").Meta != want })
 		})
 		since := nodes[0].member("n4").Since
-		nodes[3].SetEpoch(1)
+		nodes[3].setVersion(1)
 		time.Sleep(time.Second)
-		if m := nodes[0].member("n4"); m.Epoch != 1 || m.Since != since {
-			t.Errorf("after a new epoch: %+v, want the same Since, %v", m, since)
+		if m := nodes[0].member("n4"); m.Version != "1" || m.Since != since {
+			t.Errorf("after a new version: %+v, want the same Since, %v", m, since)
 		}
 		nodes[3].SetState(Leaving)
 		time.Sleep(time.Second)
@@ -145,10 +146,10 @@ func TestMetadataReachesTheLastSurvivor(t *testing.T) {
 			n.endpoint.Crash()
 		}
 		within(t, 30*time.Second, "the others are dead", func() bool { return allPresent(nodes[:2], 2) })
-		for epoch := uint64(1); epoch <= 40; epoch++ {
-			nodes[0].SetEpoch(epoch)
+		for version := uint64(1); version <= 40; version++ {
+			nodes[0].setVersion(version)
 			within(t, 3*time.Second, "the other survivor sees the change", func() bool {
-				return nodes[1].member("n1").Epoch == epoch
+				return nodes[1].member("n1").Version == fmt.Sprint(version)
 			})
 		}
 	})
@@ -161,12 +162,12 @@ func TestChangesAreCombined(t *testing.T) {
 		a, b := n.Changes(), n.Changes()
 		<-a
 		for i := range uint64(10) {
-			n.SetEpoch(i + 1)
+			n.setVersion(i + 1)
 		}
 		<-a
 		<-b
 		synctest.Wait()
-		n.SetEpoch(10)
+		n.setVersion(10)
 		select {
 		case <-a:
 			t.Error("a signal without a change")

@@ -168,7 +168,7 @@ func TestInvalidPeersAreRejected(t *testing.T) {
 func TestMetadataOfLaterVersionIsAccepted(t *testing.T) {
 	inBubble(t, func(t *testing.T, net *clustertest.Network) {
 		nodes := startCluster(t, net, 2, Config{})
-		m := Meta{ID: newID(), Address: "a:1", Algorithm: "ring/1", State: Ready, Epoch: 7}
+		m := Meta{ID: newID(), Address: "a:1", Algorithm: "ring/1", State: Ready, Version: "7"}
 		meta := appendField(m.encode(), 200, []byte("a new field"))
 		meta = appendField(meta, tagFlags, []byte{0xff, 0xff})
 		list := startMemberlist(t, net, "tenantry", nil, meta)
@@ -176,7 +176,7 @@ func TestMetadataOfLaterVersionIsAccepted(t *testing.T) {
 			t.Fatal(err)
 		}
 		within(t, time.Second, "all see the node", func() bool { return allAlive(nodes, 3) })
-		if m := nodes[1].member("foreign"); m.State != Ready || m.Epoch != 7 || !m.BusLive {
+		if m := nodes[1].member("foreign"); m.State != Ready || m.Version != "7" || !m.BusLive {
 			t.Errorf("%+v", m)
 		}
 		throughout(t, 10*time.Second, "it stays, although its answers to probes have no ID",

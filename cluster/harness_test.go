@@ -77,6 +77,9 @@ func start(t *testing.T, net *clustertest.Network, i int, cfg Config) *node {
 	return startOn(t, endpoint, i, cfg)
 }
 
+// setVersion changes the metadata to one that differs for each number.
+func (n *node) setVersion(v uint64) { n.setMeta(func(m *Meta) { m.Version = fmt.Sprint(v) }) }
+
 // startOn is start for a cfg.Transport that wraps the endpoint.
 func startOn(t *testing.T, endpoint *clustertest.Transport, i int, cfg Config) *node {
 	t.Helper()

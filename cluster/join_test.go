@@ -117,7 +117,7 @@ func TestRandomFaultsHeal(t *testing.T) {
 					default:
 						net.Heal()
 					}
-					nodes[i].SetEpoch(rnd.Uint64())
+					nodes[i].setVersion(rnd.Uint64())
 					time.Sleep(time.Duration(rnd.IntN(8000)) * time.Millisecond)
 				}
 				net.Heal()

@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -19,19 +20,19 @@ func TestKeysCanBeRotated(t *testing.T) {
 	before, after := bytes.Repeat([]byte{1}, 16), testKey(2)
 	inBubble(t, func(t *testing.T, net *clustertest.Network) {
 		nodes := startCluster(t, net, 3, Config{Keys: [][]byte{before}})
-		var epoch uint64
+		var version uint64
 		for _, keys := range [][][]byte{{before, after}, {after, before}, {after}} {
 			for _, changed := range nodes {
 				if err := changed.SetKeys(keys); err != nil {
 					t.Fatal(err)
 				}
 				for _, sender := range nodes {
-					epoch++
-					sender.SetEpoch(epoch)
+					version++
+					sender.setVersion(version)
 					within(t, time.Second, "all nodes have the metadata", func() bool {
-						return nodes[0].member(sender.cfg.Name).Epoch == epoch &&
-							nodes[1].member(sender.cfg.Name).Epoch == epoch &&
-							nodes[2].member(sender.cfg.Name).Epoch == epoch
+						return nodes[0].member(sender.cfg.Name).Version == fmt.Sprint(version) &&
+							nodes[1].member(sender.cfg.Name).Version == fmt.Sprint(version) &&
+							nodes[2].member(sender.cfg.Name).Version == fmt.Sprint(version)
 					})
 				}
 				throughout(t, 15*time.Second, "no member is suspected", func() bool { // with a full exchange

@@ -78,7 +78,7 @@ func (s Status) String() string {
 // Gone reports whether the node is no longer a member.
 func (s Status) Gone() bool { return s >= Dead }
 
-// Meta is the metadata that a node announces by gossip. It needs at most 406 of memberlist's 512
+// Meta is the metadata that a node announces by gossip. It needs at most 396 of memberlist's 512
 // bytes.
 type Meta struct {
 	// ID identifies the current start of the node.
@@ -96,8 +96,6 @@ type Meta struct {
 	BusLive bool
 	// TLS reports whether other nodes can call the node by https.
 	TLS bool
-	// Epoch is the epoch of the node's ring; 0 before the node has a ring.
-	Epoch uint64
 	// Sources identifies the origin and the bus of the node.
 	Sources Sources
 }

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"strings"
@@ -24,7 +23,7 @@ const (
 	tagAlgorithm
 	tagVersion
 	tagFlags
-	tagEpoch
+	_ // a reader of 0.8.0 takes this tag for the epoch of the ring
 	tagPadding
 	tagSources
 )
@@ -38,7 +37,7 @@ const (
 
 // maxMeta is the sum of the limits below, in bytes. memberlist panics above 512 bytes, and several
 // alive messages should fit into one packet.
-const maxMeta = 406
+const maxMeta = 396
 
 // Limits in bytes.
 const (
@@ -69,9 +68,6 @@ func (m *Meta) encode() []byte {
 	b = appendField(b, tagAlgorithm, []byte(m.Algorithm))
 	b = appendField(b, tagVersion, []byte(m.Version))
 	b = appendField(b, tagFlags, []byte{m.flags()})
-	if m.Epoch != 0 {
-		b = appendField(b, tagEpoch, binary.BigEndian.AppendUint64(nil, m.Epoch))
-	}
 	if m.Sources != (Sources{}) {
 		b = appendField(b, tagSources, m.Sources[:])
 	}
@@ -136,8 +132,6 @@ func (m *Meta) setField(tag byte, value []byte) {
 		m.Version = string(value)
 	case tag == tagFlags && len(value) >= 1:
 		m.BusLive, m.TLS = value[0]&flagBusLive != 0, value[0]&flagTLS != 0
-	case tag == tagEpoch && len(value) >= 8:
-		m.Epoch = binary.BigEndian.Uint64(value)
 	case tag == tagSources:
 		m.Sources = parseSources(value)
 	}

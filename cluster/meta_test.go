@@ -26,8 +26,7 @@ func drawMeta(t *rapid.T) Meta {
 		Address: text("address", maxAddress), Zone: text("zone", maxZone),
 		Algorithm: text("algorithm", maxAlgorithm), Version: text("version", maxVersion),
 		State: State(rapid.IntRange(0, 2).Draw(t, "state")), BusLive: rapid.Bool().Draw(t, "bus live"),
-		TLS:   rapid.Bool().Draw(t, "tls"),
-		Epoch: rapid.Uint64().Draw(t, "epoch"),
+		TLS: rapid.Bool().Draw(t, "tls"),
 	}
 	copy(m.ID[:], rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "id"))
 	copy(m.Sources[:], rapid.SliceOfN(rapid.Byte(), 8, 8).Draw(t, "sources"))
@@ -57,7 +56,7 @@ func TestLargestMeta(t *testing.T) {
 	x := func(n int) string { return strings.Repeat("x", n) }
 	m := Meta{
 		ID: newID(), Address: x(maxAddress), Zone: x(maxZone), Algorithm: x(maxAlgorithm),
-		Version: x(maxVersion), State: Leaving, BusLive: true, TLS: true, Epoch: 1, Sources: Sources{1},
+		Version: x(maxVersion), State: Leaving, BusLive: true, TLS: true, Sources: Sources{1},
 	}
 	m.ID[15] = 63 // selects the longest padding
 	if n := len(m.encode()); n != maxMeta {
@@ -97,7 +96,7 @@ func TestDecodeMeta(t *testing.T) {
 func FuzzDecodeMeta(f *testing.F) {
 	f.Add((&Meta{
 		ID: newID(), Address: "10.0.0.1:7070", Zone: "a", Algorithm: "x", Version: "v1", State: Ready,
-		BusLive: true, TLS: true, Epoch: 1,
+		BusLive: true, TLS: true,
 	}).encode())
 	f.Add([]byte{metaFormat, tagID, 16})
 	f.Add(bytes.Repeat([]byte{1, 0}, 300))
@@ -120,7 +119,7 @@ func FuzzDecodeMeta(f *testing.F) {
 func BenchmarkDecodeMeta(b *testing.B) {
 	meta := (&Meta{
 		ID: newID(), Address: "10.0.0.1:7070", Zone: "a", Algorithm: "consistent/4099/100/1.25/2",
-		Version: "v1.0.0", State: Ready, BusLive: true, Epoch: 1,
+		Version: "v1.0.0", State: Ready, BusLive: true,
 	}).encode()
 	b.ReportAllocs()
 	b.SetBytes(int64(len(meta)))

@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"math"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
@@ -110,13 +109,3 @@ func (t *tenant) conclude(w *work, now time.Duration) {
 
 // MeanRefreshAge returns the average age at which a node reads a list with this TTL again.
 func MeanRefreshAge(ttl time.Duration) time.Duration { return cache.MeanRefreshAge(ttl) }
-
-// MeanListTTL returns the TTL at which lists would be refreshed as often as lists with these TTLs
-// are. There must be at least one.
-func MeanListTTL(ttls []time.Duration) time.Duration {
-	reads := 0.0 // per nanosecond
-	for _, ttl := range ttls {
-		reads += 1 / float64(ttl)
-	}
-	return time.Duration(math.Round(float64(len(ttls)) / reads))
-}

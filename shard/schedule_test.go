@@ -34,8 +34,9 @@ func TestShortListsAreRefreshedAlone(t *testing.T) {
 			f.want("acme", "balance", "a", "1 fresh memory")
 		}
 		n := f.origin.countLists()
-		age := MeanRefreshAge(MeanListTTL([]time.Duration{time.Hour, time.Hour, 5 * time.Minute}))
-		planned, got := 3+int(3*65*time.Minute/age), n["cost"]+n["role"]+n["balance"]
+		refreshes := func(ttl time.Duration) int { return int(65 * time.Minute / MeanRefreshAge(ttl)) }
+		planned := 3 + 2*refreshes(time.Hour) + refreshes(5*time.Minute)
+		got := n["cost"] + n["role"] + n["balance"]
 		if got < planned-4 || got > planned+4 {
 			f.Errorf("%d lists, but the formula expects %d", got, planned)
 		}
