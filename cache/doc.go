@@ -1,5 +1,6 @@
-// Package cache keeps the entries of tenants in memory and decides at each read how far an answer
-// can be trusted. Numbers such as C2 name the rules in DESIGN.md, which also has the glossary.
+// Package cache is internal to Tenantry. It keeps the entries of tenants in memory and decides at
+// each read how far an answer can be trusted. Numbers such as C2 name the rules in DESIGN.md, which
+// also has the glossary.
 //
 // A [Cache] belongs to one node. A [Tenant] is one activation of a tenant, with a store for each
 // kind. A [BusState] has the generation and the newest proof of one bus connection. A store

@@ -72,7 +72,7 @@ func New(cfg Config) (*Cluster, error) {
 // no other member responds.
 func (c *Cluster) Run(ctx context.Context) error {
 	if c.ran.Swap(true) {
-		return ErrRunTwice
+		return errRunTwice
 	}
 	if err := c.Listen(); err != nil {
 		return err
@@ -215,20 +215,20 @@ func (c *Cluster) setMeta(set func(*Meta)) {
 // declared dead a few seconds later.
 func (c *Cluster) NameConflict() (owner netip.AddrPort, taken bool) { return c.name.conflict() }
 
-// ErrAddressInUse means that the gossip port cannot be bound. Free the port or configure another
+// errAddressInUse means that the gossip port cannot be bound. Free the port or configure another
 // one.
-var ErrAddressInUse = errors.New("the gossip port cannot be bound; free it or configure another")
+var errAddressInUse = errors.New("the gossip port cannot be bound; free it or configure another")
 
 // ErrNoAdvertise means that the node listens on all addresses, but has no private address to
 // announce. Set [Config.Advertise].
 var ErrNoAdvertise = errors.New("no address to announce to other nodes; configure one")
 
-// ErrIncompatible means that a peer was rejected because of its metadata or its ring. The wrapping
+// errIncompatible means that a peer was rejected because of its metadata or its ring. The wrapping
 // error gives the details. Run all nodes with the same ring configuration.
-var ErrIncompatible = errors.New("incompatible peer")
+var errIncompatible = errors.New("incompatible peer")
 
-// ErrRunTwice means that Run was called a second time. Create a new [Cluster] instead.
-var ErrRunTwice = errors.New("a cluster can run only once")
+// errRunTwice means that Run was called a second time. Create a new [Cluster] instead.
+var errRunTwice = errors.New("a cluster can run only once")
 
 // Formed returns a channel that is closed when the cluster has formed. The node must have tried its
 // seeds, and see either [Config.Expect] members or another member that is ready. After

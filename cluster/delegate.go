@@ -303,7 +303,7 @@ type rejection struct {
 }
 
 func (r *rejection) err() error {
-	return fmt.Errorf("%w: %s: %s", ErrIncompatible, r.reason, r.detail)
+	return fmt.Errorf("%w: %s: %s", errIncompatible, r.reason, r.detail)
 }
 
 const (

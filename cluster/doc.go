@@ -1,5 +1,6 @@
-// Package cluster tracks which nodes are alive and ready. It wraps memberlist and knows nothing
-// about tenants, rings, or RPC. Of a ring, it carries only the algorithm.
+// Package cluster is internal to Tenantry. It tracks which nodes are alive and ready. It wraps
+// memberlist and knows nothing about tenants, rings, or RPC. Of a ring, it carries only the
+// algorithm.
 //
 //	c, err := cluster.New(cluster.Config{Name: "a", Address: "10.0.0.1:7070", Join: seeds})
 //	go c.Run(ctx)

@@ -156,7 +156,7 @@ func (j *joiner) attempt(at netip.AddrPort) error {
 	_, err := j.join([]string{at.String()})
 	outcome := joinReached
 	switch {
-	case err != nil && strings.Contains(err.Error(), ErrIncompatible.Error()):
+	case err != nil && strings.Contains(err.Error(), errIncompatible.Error()):
 		outcome = joinRefused
 	case err != nil:
 		outcome = joinUnreachable

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// ErrEncryption means that [Cluster.SetKeys] cannot start or end the encryption, because nodes with
+// errEncryption means that [Cluster.SetKeys] cannot start or end the encryption, because nodes with
 // and without keys do not understand each other. Restart all nodes with the new keys.
-var ErrEncryption = errors.New("encryption of the gossip cannot start or end while a node runs; " +
+var errEncryption = errors.New("encryption of the gossip cannot start or end while a node runs; " +
 	"restart all nodes")
 
 // SetKeys replaces [Config.Keys]. To rotate the keys without losing a member, finish each step on
@@ -22,7 +22,7 @@ func (c *Cluster) SetKeys(keys [][]byte) error {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	if (len(keys) > 0) != (len(c.cfg.Keys) > 0) {
-		return ErrEncryption
+		return errEncryption
 	}
 	if len(keys) == 0 {
 		return nil

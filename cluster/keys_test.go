@@ -83,7 +83,7 @@ func TestSetKeys(t *testing.T) {
 	if err := n.SetKeys(list(c, make([]byte, 5))); err == nil {
 		t.Error("a short key is accepted")
 	}
-	if err := n.SetKeys(nil); !errors.Is(err, ErrEncryption) {
+	if err := n.SetKeys(nil); !errors.Is(err, errEncryption) {
 		t.Errorf("no keys: %v", err)
 	}
 	if diff := cmp.Diff(list(a, b), n.keyring.GetKeys()); diff != "" {
@@ -93,7 +93,7 @@ func TestSetKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := open.SetKeys(list(a)); !errors.Is(err, ErrEncryption) {
+	if err := open.SetKeys(list(a)); !errors.Is(err, errEncryption) {
 		t.Errorf("first key: %v", err)
 	}
 	if err := open.SetKeys(nil); err != nil {

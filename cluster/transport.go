@@ -387,7 +387,7 @@ func bind(cfg *Config, log *gossipLog) (memberlist.NodeAwareTransport, error) {
 			break
 		}
 	}
-	return nil, fmt.Errorf("%w: %s: %w", ErrAddressInUse, cfg.Bind, err)
+	return nil, fmt.Errorf("%w: %s: %w", errAddressInUse, cfg.Bind, err)
 }
 
 var errUnspecified = errors.New("an address that means all addresses cannot be announced")

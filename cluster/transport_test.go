@@ -163,10 +163,10 @@ func TestPortInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	err = c.Run(t.Context())
-	if !errors.Is(err, ErrAddressInUse) || !strings.Contains(err.Error(), l.Addr().String()) {
+	if !errors.Is(err, errAddressInUse) || !strings.Contains(err.Error(), l.Addr().String()) {
 		t.Errorf("error %v", err)
 	}
-	if err := c.Run(t.Context()); !errors.Is(err, ErrRunTwice) {
+	if err := c.Run(t.Context()); !errors.Is(err, errRunTwice) {
 		t.Errorf("second Run: error %v", err)
 	}
 }

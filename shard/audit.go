@@ -52,8 +52,8 @@ type Auditor struct {
 // maxFullAudits limits the concurrent calls of [Auditor.CompareTenant].
 const maxFullAudits = 4
 
-// ErrAuditLimit reports that a node compares too many whole tenants at once.
-var ErrAuditLimit = errors.New("4 full audits are running on this node; try again later")
+// errAuditLimit reports that a node compares too many whole tenants at once.
+var errAuditLimit = errors.New("4 full audits are running on this node; try again later")
 
 // NewAuditor returns the auditor of a node. Call it at most once, before [Node.Run].
 func NewAuditor(n *Node, cfg AuditConfig) *Auditor {
@@ -126,7 +126,7 @@ func (a *Auditor) Compare(ctx context.Context, tenant, kind, key string) (Compar
 // CompareTenant compares all lists and entries of an active tenant at the rate of resyncs. Progress
 // is called from several goroutines and must not wait. With an error, the report is incomplete.
 //
-// Errors: [ErrAuditLimit], [*cache.FaultError], and the error of ctx.
+// Errors: [errAuditLimit], [*cache.FaultError], and the error of ctx.
 func (a *Auditor) CompareTenant(ctx context.Context, tenant string,
 	progress func(AuditProgress)) (AuditReport, error) {
 	n, t := a.node, a.node.lookup(tenant)
@@ -137,7 +137,7 @@ func (a *Auditor) CompareTenant(ctx context.Context, tenant string,
 	case a.full <- struct{}{}:
 		defer func() { <-a.full }()
 	default:
-		return AuditReport{}, ErrAuditLimit
+		return AuditReport{}, errAuditLimit
 	}
 	return a.audit.CompareTenant(ctx, t.cache, n.kinds.Load().listed, n.loader.pace, progress)
 }

@@ -1,7 +1,7 @@
-// Package shard decides which tenants live on this node. It activates a tenant on its first
-// read, subscribes to its channels, loads its critical kinds, applies its events, moves it
-// when the ring changes, and deactivates it when it is idle. DESIGN.md defines the words, and
-// the rules C0 to C16.
+// Package shard is internal to Tenantry. It decides which tenants live on this node. It activates a
+// tenant on its first read, subscribes to its channels, loads its critical kinds, applies its
+// events, moves it when the ring changes, and deactivates it when it is idle. DESIGN.md defines the
+// words, and the rules C0 to C16.
 //
 // # Types
 //

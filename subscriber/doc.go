@@ -1,7 +1,7 @@
-// Package subscriber connects a node to the bus. A [Subscriber] subscribes to the Redis channels of
+// Package subscriber lets a service publish events with a [Publisher]. Its other parts are internal
+// to Tenantry, and connect a node to the bus. A [Subscriber] subscribes to the Redis channels of
 // its tenants, decodes their messages into [Event] values, and reports every sign that an event may
-// be lost. A [Publisher] publishes events. [Listen] passes on every message of a namespace, for
-// tools.
+// be lost. [Listen] passes on every message of a namespace, for tools.
 //
 // Redis pub/sub delivers at most once. So a [Handler] learns more than the events: that all
 // channels of a tenant are subscribed (Confirmed), that everything sent before some time has been

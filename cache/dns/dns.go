@@ -1,5 +1,6 @@
-// Package dns tells an outage of DNS from a name that does not exist. During an outage, a node
-// keeps the connections and the callers that it has. When a name is gone, it must not.
+// Package dns is internal to Tenantry. It tells an outage of DNS from a name that does not exist.
+// During an outage, a node keeps the connections and the callers that it has. When a name is gone,
+// it must not.
 //
 // Go's own errors are not enough for that. It tries a short name in each search domain, then bare,
 // and prefers the last error. A cache on the machine, such as NodeLocal DNSCache, still denies the

@@ -1,13 +1,13 @@
-// Package origin reads the origin, the authoritative HTTP service, on behalf of the cache. A
-// [Reader] gets one document by key, lists all documents of a kind page by page, and streams
-// responses that are never cached ([Reader.Passthrough]). A kind with [Rows] comes from a database
-// instead, with its own slots and breakers. With a [Batch], reads that wait together share one
-// statement and one slot.
+// Package origin is internal to Tenantry. It reads the origin, the authoritative HTTP service, on
+// behalf of the cache. A [Reader] gets one document by key, lists all documents of a kind page by
+// page, and streams responses that are never cached ([Reader.Passthrough]). A kind with [Rows]
+// comes from a database instead, with its own slots and breakers. With a [Batch], reads that wait
+// together share one statement and one slot.
 //
 // Invariants:
 //
 //   - Tenant and key reach the origin byte for byte, percent-encoded in one path segment or in the
-//     query. Names for which that is impossible are rejected before any I/O ([ErrName]).
+//     query. Names for which that is impossible are rejected before any I/O ([errName]).
 //   - Requests go only to the configured host, and never through a proxy. A redirect is followed
 //     only if it still names the same tenant and key. It may change http to https, but not back.
 //     Links to further pages stay on the same scheme, host, port, and list. Links and

@@ -169,7 +169,7 @@ func (t template) checkAddition(query string) error {
 		repeats := func(p parameter) bool { return p.id == own.id }
 		if strings.Contains(own.text, "{") && slices.ContainsFunc(added, repeats) {
 			return fmt.Errorf("%w: the kind sets the parameter %.80q; remove it from the query",
-				ErrName, own.name)
+				errName, own.name)
 		}
 	}
 	return nil

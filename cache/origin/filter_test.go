@@ -126,7 +126,7 @@ func TestCallerCannotRepeatTenant(t *testing.T) {
 		if err == nil {
 			resp.Body.Close()
 		}
-		if errors.Is(err, ErrName) != isRefused || (len(*requests) == 0) != isRefused {
+		if errors.Is(err, errName) != isRefused || (len(*requests) == 0) != isRefused {
 			t.Errorf("%s: %v after %q", query, err, *requests)
 		}
 	}
@@ -146,7 +146,7 @@ func TestKeyStaysWithinApostrophes(t *testing.T) {
 		})
 		_, err := r.Get(t.Context(), "123", role, c.key, "")
 		got, _ := url.PathUnescape(strings.Join(*requests, " "))
-		if got != c.want || errors.Is(err, ErrName) != (c.want == "") {
+		if got != c.want || errors.Is(err, errName) != (c.want == "") {
 			t.Errorf("%s with %s: sent %s, want %s (%v)", c.path, c.key, got, c.want, err)
 		}
 	}

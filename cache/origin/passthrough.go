@@ -43,7 +43,7 @@ type Response struct {
 //
 // Passthroughs have the same protection as [Reader.Get]. The head of the response must arrive
 // within [Config.Timeout], retries included. There are no retries afterward. Every error is a
-// [*cache.FaultError]. It wraps [ErrName] if the tenant, path, or query is invalid.
+// [*cache.FaultError]. It wraps [errName] if the tenant, path, or query is invalid.
 func (r *Reader) Passthrough(ctx context.Context, tenant string, ck *cache.Kind, segments []string,
 	rawQuery string) (*Response, error) {
 	k := r.kinds.Load().find(ck)
@@ -88,7 +88,7 @@ func (r *Reader) passthroughTarget(k *kind, tenant string, segments []string,
 		length += len(s)
 	}
 	if length == 0 || length > maxPassthroughPath {
-		return target{}, fmt.Errorf("%w: path of %d bytes", ErrName, length)
+		return target{}, fmt.Errorf("%w: path of %d bytes", errName, length)
 	}
 	if err := checkQuery(rawQuery); err != nil {
 		return target{}, err
@@ -107,7 +107,7 @@ func (r *Reader) passthroughTarget(k *kind, tenant string, segments []string,
 func checkQuery(query string) error {
 	invalid := func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' }
 	if len(query) > maxPassthroughQuery || strings.ContainsFunc(query, invalid) {
-		return fmt.Errorf("%w: query %.80q", ErrName, query)
+		return fmt.Errorf("%w: query %.80q", errName, query)
 	}
 	return nil
 }

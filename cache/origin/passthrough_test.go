@@ -83,7 +83,7 @@ func TestInvalidPassthroughsAreNotSent(t *testing.T) {
 		{"t", x, strings.Repeat("q", 8<<10+1)},
 	} {
 		_, err := r.Passthrough(t.Context(), tt.tenant, history, tt.segments, tt.query)
-		if !errors.Is(err, ErrName) || outcome(err) != reasonMalformed {
+		if !errors.Is(err, errName) || outcome(err) != reasonMalformed {
 			t.Errorf("%.60q: %v", tt, err)
 		}
 	}

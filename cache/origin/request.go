@@ -207,16 +207,16 @@ type Absence struct {
 	// Status lists the statuses of such responses. With 200, a document that is null or empty means
 	// the same. Default 404 and 410.
 	Status []int
-	// Body is [BodyJSON] or [BodyAny]. Default BodyJSON.
+	// Body is [bodyJSON] or [bodyAny]. Default bodyJSON.
 	Body string
 }
 
 // Values of [Absence.Body].
 const (
-	// BodyJSON accepts only responses with JSON. A proxy's error page proves nothing about the item.
-	BodyJSON = "json"
-	// BodyAny accepts any body, also an empty one.
-	BodyAny = "any"
+	// bodyJSON accepts only responses with JSON. A proxy's error page proves nothing about the item.
+	bodyJSON = "json"
+	// bodyAny accepts any body, also an empty one.
+	bodyAny = "any"
 )
 
 // or fills the missing settings of a with those of b.
@@ -245,7 +245,7 @@ func (a Absence) check(resp *http.Response) error {
 	switch {
 	case !a.includes(resp.StatusCode):
 		return statusFault(resp)
-	case a.Body == BodyAny || resp.StatusCode == http.StatusNoContent:
+	case a.Body == bodyAny || resp.StatusCode == http.StatusNoContent:
 		return cache.ErrAbsent
 	}
 	body, err := readJSON(resp, maxErrorBytes, maxDepth)

@@ -53,17 +53,17 @@ func TestInvalidNamesAreNotSent(t *testing.T) {
 		"", ".", "..", "a\x00", "a\nb", "\x7f", "\u0085", "\xff", strings.Repeat("k", 513),
 	} {
 		_, err := r.Get(t.Context(), "123", role, key, "")
-		if !errors.Is(err, ErrName) || outcome(err) != reasonMalformed {
+		if !errors.Is(err, errName) || outcome(err) != reasonMalformed {
 			t.Errorf("key %q: %v", key, err)
 		}
 	}
 	for _, tenant := range []string{
 		"", ".", "..", "a/b", "a b", "ü", "a\r\nX: y", strings.Repeat("t", 65),
 	} {
-		if _, err := r.Get(t.Context(), tenant, role, "x", ""); !errors.Is(err, ErrName) {
+		if _, err := r.Get(t.Context(), tenant, role, "x", ""); !errors.Is(err, errName) {
 			t.Errorf("tenant %q: %v", tenant, err)
 		}
-		if _, err := r.List(t.Context(), tenant, role, "", nil); !errors.Is(err, ErrName) {
+		if _, err := r.List(t.Context(), tenant, role, "", nil); !errors.Is(err, errName) {
 			t.Errorf("list, tenant %q: %v", tenant, err)
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"unicode/utf8"
 )
 
-// ErrName means that a tenant, key, or query is invalid: it violates the contract, or would change
+// errName means that a tenant, key, or query is invalid: it violates the contract, or would change
 // on its way to the origin. It is the caller's mistake, and nothing was sent.
-var ErrName = errors.New("invalid tenant, key, or query")
+var errName = errors.New("invalid tenant, key, or query")
 
 // The contract's limits, in bytes.
 const (
@@ -31,7 +31,7 @@ func checkTenant(tenant string) error {
 	invalid := func(r rune) bool { return !isTenantRune(r) }
 	if tenant == "" || tenant == "." || tenant == ".." || len(tenant) > maxTenant ||
 		strings.ContainsFunc(tenant, invalid) {
-		return fmt.Errorf("%w: tenant %.80q", ErrName, tenant)
+		return fmt.Errorf("%w: tenant %.80q", errName, tenant)
 	}
 	return nil
 }
@@ -41,7 +41,7 @@ func checkTenant(tenant string) error {
 func checkKey(key string) error {
 	if key == "" || key == "." || key == ".." || len(key) > maxKey ||
 		!utf8.ValidString(key) || strings.ContainsFunc(key, unicode.IsControl) {
-		return fmt.Errorf("%w: key %.80q", ErrName, key)
+		return fmt.Errorf("%w: key %.80q", errName, key)
 	}
 	return nil
 }
@@ -198,7 +198,7 @@ func (t template) expand(base *url.URL, tenant string, key ...string) (target, e
 	var err error
 	u.Path, err = url.PathUnescape(u.RawPath)
 	if err == nil && u.EscapedPath() != u.RawPath {
-		err = fmt.Errorf("%w: path %q would change on its way", ErrName, u.RawPath)
+		err = fmt.Errorf("%w: path %q would change on its way", errName, u.RawPath)
 	}
 	return target{url: &u, item: path[t.fixed:], query: inQuery}, err
 }
@@ -210,7 +210,7 @@ func doubleApostrophes(key []string) ([]string, error) {
 	for i, k := range key {
 		if strings.Contains(k, `\'`) { // where a backslash escapes, the second one would end the quotes
 			return nil, fmt.Errorf("%w: key %.80q cannot stand between apostrophes; write the kind's "+
-				"path without them, as in Users/{key}", ErrName, k)
+				"path without them, as in Users/{key}", errName, k)
 		}
 		doubled[i] = strings.ReplaceAll(k, "'", "''")
 	}

@@ -1,4 +1,5 @@
-// Package realtime measures the time that passes while a machine sleeps (rule C12 in DESIGN.md).
+// Package realtime is internal to Tenantry. It measures the time that passes while a machine sleeps
+// (rule C12 in DESIGN.md).
 //
 // Go measures durations on the monotonic clock. That clock runs while a process is stopped, but
 // stands still while the machine is suspended or its virtual machine is paused. A proof from before

@@ -1,5 +1,6 @@
-// Package clustertest provides an in-memory network for cluster.Config.Transport. Whole clusters
-// run in one testing/synctest bubble. Tests can cut links, stall nodes, and crash them.
+// Package clustertest is internal to Tenantry. It provides an in-memory network for
+// cluster.Config.Transport. Whole clusters run in one testing/synctest bubble. Tests can cut links,
+// stall nodes, and crash them.
 //
 //	net := clustertest.NewNetwork() // inside the bubble
 //	c, err := cluster.New(cluster.Config{Name: "a", Transport: net.NewTransport("10.0.0.1:7946"), …})

@@ -1,5 +1,5 @@
-// Package ring maps tenants to their owners. A tenant hashes to a partition, and a [Ring]
-// gives each partition an ordered list of owners, the primary first.
+// Package ring is internal to Tenantry. It maps tenants to their owners. A tenant hashes to a
+// partition, and a [Ring] gives each partition an ordered list of owners, the primary first.
 //
 // A [Builder] builds rings. A [Shared] builds each ring once for all nodes of a process.
 // [Changes] compares two rings.

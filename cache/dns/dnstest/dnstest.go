@@ -1,5 +1,5 @@
-// Package dnstest gives a test the DNS of a pod: search domains, and a cache on the machine that
-// outlasts the cluster's server. Go's real resolver asks it, in memory.
+// Package dnstest is internal to Tenantry. It gives a test the DNS of a pod: search domains, and a
+// cache on the machine that outlasts the cluster's server. Go's real resolver asks it, in memory.
 package dnstest
 
 import (

@@ -1,5 +1,5 @@
-// Package realtimetest makes the times of a machine that has slept. They need a monotonic reading,
-// so they do not work inside of testing/synctest.
+// Package realtimetest is internal to Tenantry. It makes the times of a machine that has slept.
+// They need a monotonic reading, so they do not work inside of testing/synctest.
 package realtimetest
 
 import (
