@@ -290,7 +290,7 @@ func (c *costCase) reportFormulas(b *testing.B, d *appDatabase) {
 	case c.writes == oneWallet:
 		l.Events = c.rate - c.rate/decisionsPerNo
 	}
-	cfg, err := config.Parse("tenantry.yaml", []byte(d.Config), d.Env)
+	cfg, err := config.Options{}.Parse("tenantry.yaml", []byte(d.Config), d.Env)
 	if err != nil {
 		b.Fatal(err)
 	}

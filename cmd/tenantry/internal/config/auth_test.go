@@ -52,7 +52,7 @@ func TestAuthMistakes(t *testing.T) {
 		{"jwt: {jwks: 'https://user:secret@issuer/'}", "c.yaml:2: auth.jwt.jwks: is neither a file"},
 		{"jwt: {jwks: 'ftp://issuer/'}", "c.yaml:2: auth.jwt.jwks: is neither a file"},
 	} {
-		_, err := config.Parse("c.yaml", []byte("node: {}\nauth: {"+test.auth+"}\n"), nil)
+		_, err := config.Options{}.Parse("c.yaml", []byte("node: {}\nauth: {"+test.auth+"}\n"), nil)
 		if err == nil || !strings.Contains(err.Error(), test.want) ||
 			strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: got %v, want %s", test.auth, err, test.want)
@@ -63,7 +63,7 @@ func TestAuthMistakes(t *testing.T) {
 func TestKeysAndTokensAreBesideTheConfiguration(t *testing.T) {
 	path := writeFile(t, "keys.json", keys, 0o600)
 	file := filepath.Join(filepath.Dir(path), "c.yaml")
-	c, err := config.Parse(file,
+	c, err := config.Options{}.Parse(file,
 		[]byte("auth: {mode: jwt, jwt: {issuer: i, audience: a, jwks: keys.json}}"), nil)
 	if err != nil || string(c.Auth.JWT.JWKS) != path {
 		t.Fatal(c, err)

@@ -18,7 +18,7 @@ import (
 
 func parse(t *testing.T, file string, environ ...string) *config.Config {
 	t.Helper()
-	c, err := config.Parse("c.yaml", []byte(file), environ)
+	c, err := config.Options{}.Parse("c.yaml", []byte(file), environ)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -285,13 +285,13 @@ func TestKeysWithoutEffect(t *testing.T) {
 		{"auth.tokens_file", "auth: {tokens_file: missing}"},
 		{"auth.jwt.tenant_claim", "auth: {jwt: {tenant_claim: t}}"},
 	} {
-		_, err := config.Parse("c.yaml", []byte("node: {}\n"+c.file), nil)
+		_, err := config.Options{}.Parse("c.yaml", []byte("node: {}\n"+c.file), nil)
 		if err == nil || !strings.HasPrefix(err.Error(), "c.yaml:2: "+c.key+": has ") ||
 			strings.Contains(err.Error(), "\n") || !strings.Contains(err.Error(), "; remove") {
 			t.Errorf("%s: got %v", c.key, err)
 		}
 	}
-	_, err := config.Parse("", nil, []string{"TENANTRY_REDIS_MASTER_NAME=m"})
+	_, err := config.Options{}.Parse("", nil, []string{"TENANTRY_REDIS_MASTER_NAME=m"})
 	if err == nil || !strings.HasPrefix(err.Error(), "TENANTRY_REDIS_MASTER_NAME: redis.master_name") {
 		t.Errorf("variable: %v", err)
 	}
@@ -375,7 +375,7 @@ func FuzzParse(f *testing.F) {
 			strings.Contains(name, "FILE") {
 			return // the fuzzer must not read files of this machine
 		}
-		c, err := config.Parse("c", data, []string{name + "=" + value})
+		c, err := config.Options{}.Parse("c", data, []string{name + "=" + value})
 		if err != nil {
 			if strings.Count(err.Error(), "\n") > 100 || err.Error() == "" {
 				t.Fatal(err)
@@ -389,7 +389,7 @@ func FuzzParse(f *testing.F) {
 		if len(c.Cluster.SecretKeys) > 0 {
 			return // their mask is not a valid key
 		}
-		if _, err := config.Parse("shown", b.Bytes(), nil); err != nil {
+		if _, err := new(config.Options).Parse("shown", b.Bytes(), nil); err != nil {
 			t.Fatalf("%v\n%s", err, b.String())
 		}
 	})

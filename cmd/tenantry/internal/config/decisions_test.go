@@ -28,7 +28,7 @@ func TestDecisionOptions(t *testing.T) {
 			"decisions: {payer: user, unpriced: deny, plan: true, unlimited: false}",
 			rpc.DecisionOptions{Plan: true, Exceptions: true}, 0},
 	} {
-		c, err := config.Parse("c.yaml", []byte(test.file), nil)
+		c, err := config.Options{}.Parse("c.yaml", []byte(test.file), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -62,7 +62,7 @@ func TestPlansCountWithoutASetting(t *testing.T) {
 		{"a price list", own(`origin: {one: "/{tenant}/plans/{key}"}` + permissions), false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			c, err := config.Parse("c.yaml", []byte(test.file), nil)
+			c, err := config.Options{}.Parse("c.yaml", []byte(test.file), nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -78,7 +78,7 @@ func TestDecisionsNeedTheirKinds(t *testing.T) {
 		"decisions: {payer: account}": "c.yaml:1: decisions.payer: is account, but no kind",
 		"decisions: {plan: true}":     "c.yaml:1: decisions.plan: is true, but there is no kind plan",
 	} {
-		_, err := config.Parse("c.yaml", []byte(file), nil)
+		_, err := config.Options{}.Parse("c.yaml", []byte(file), nil)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", file, err)
 		}

@@ -11,7 +11,7 @@ import (
 // shown returns all that a user sees of a configuration: its problems, or its notes and values.
 func shown(t *testing.T, text string, environ ...string) string {
 	t.Helper()
-	c, err := config.Parse("f", []byte(text), environ)
+	c, err := config.Options{}.Parse("f", []byte(text), environ)
 	if err != nil {
 		return err.Error()
 	}

@@ -71,7 +71,7 @@ func TestGateway(t *testing.T) {
 		},
 	} {
 		text, want := c[0], c[1]
-		_, err := config.Parse("f", []byte(text), nil)
+		_, err := config.Options{}.Parse("f", []byte(text), nil)
 		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
@@ -79,7 +79,7 @@ func TestGateway(t *testing.T) {
 }
 
 func TestShownRoutesLoadAgain(t *testing.T) {
-	c, err := config.Parse("f", nil, []string{
+	c, err := config.Options{}.Parse("f", nil, []string{
 		`TENANTRY_GATEWAY_ROUTES=[{route: "GET /a/{id}", operation: a, skip_credits: true}]`,
 	})
 	if err != nil {
@@ -89,7 +89,7 @@ func TestShownRoutesLoadAgain(t *testing.T) {
 	if err := config.Show(&shown, c); err != nil {
 		t.Fatal(err)
 	}
-	again, err := config.Parse("f", []byte(shown.String()), nil)
+	again, err := config.Options{}.Parse("f", []byte(shown.String()), nil)
 	want := config.Route{Route: "GET /a/{id}", Operation: "a", SkipCredits: true}
 	if err != nil || !reflect.DeepEqual(again.Gateway.Routes, []config.Route{want}) {
 		t.Errorf("got %v from:\n%s", err, &shown)
@@ -101,13 +101,14 @@ func TestAudiencesInAVariable(t *testing.T) {
 	for value, want := range map[string][]string{
 		"": {"x", "y"}, "007": {"007"}, "cn=a,dc=b": {"cn=a,dc=b"}, "[a, b]": {"a", "b"},
 	} {
-		c, err := config.Parse("f", []byte(text), []string{"TENANTRY_AUTH_JWT_AUDIENCE=" + value})
+		c, err := config.Options{}.Parse("f",
+			[]byte(text), []string{"TENANTRY_AUTH_JWT_AUDIENCE=" + value})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var shown strings.Builder
 		config.Show(&shown, c)
-		again, err := config.Parse("f", []byte(shown.String()), nil)
+		again, err := config.Options{}.Parse("f", []byte(shown.String()), nil)
 		if err != nil || !slices.Equal(again.Auth.JWT.Audience, want) {
 			t.Errorf("%s: got %v from %q", value, err, c.Auth.JWT.Audience)
 		}

@@ -17,7 +17,7 @@ const (
 
 // describeKinds returns the error of a configuration, or its kinds and decisions.
 func describeKinds(preset, override string) string {
-	c, err := config.Parse("t.yaml", fmt.Appendf(nil, withOverride, preset, override), nil)
+	c, err := config.Options{}.Parse("t.yaml", fmt.Appendf(nil, withOverride, preset, override), nil)
 	if err != nil {
 		return err.Error()
 	}
@@ -91,7 +91,7 @@ func TestPollOfPresets(t *testing.T) {
 	} {
 		text := fmt.Sprintf(withOverride, c.preset, "user-status: "+withTables)
 		text = strings.Replace(text, "/app'}", "/app', "+c.keys+"}, url: 'http://localhost'", 1)
-		cfg, err := config.Parse("t.yaml", []byte(text), nil)
+		cfg, err := config.Options{}.Parse("t.yaml", []byte(text), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -30,7 +30,7 @@ func BenchmarkItems(b *testing.B) {
 			data := fmt.Appendf(nil, form.file, &items)
 			b.Run(fmt.Sprint(form.name, "/", n), func(b *testing.B) {
 				for b.Loop() {
-					_, err := config.Parse("tenantry.yaml", data, nil)
+					_, err := config.Options{}.Parse("tenantry.yaml", data, nil)
 					if (err != nil) != strings.HasPrefix(form.name, "invalid") {
 						b.Fatal(err)
 					}

@@ -53,13 +53,8 @@ func (o Options) Load(file string, environ []string) (*Config, error) {
 	return c, err
 }
 
-// Parse is [Load] for the text of a file. It also checks that the files named in the configuration
-// are readable.
-func Parse(file string, data []byte, environ []string) (*Config, error) {
-	return Options{}.Parse(file, data, environ)
-}
-
-// Parse is [Parse] with options.
+// Parse is [Options.Load] for the text of a file. It also checks that the files named in the
+// configuration are readable.
 func (o Options) Parse(file string, data []byte, environ []string) (*Config, error) {
 	c := Default()
 	document := strictyaml.Parse(file, data)

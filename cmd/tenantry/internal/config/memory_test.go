@@ -18,7 +18,7 @@ func TestMemory(t *testing.T) {
 		"budget over container": {"limits: {node_bytes: 1GiB}", 1000 << 20, 900, 1024},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, err := Parse("c.yaml", []byte(test.file), nil)
+			c, err := Options{}.Parse("c.yaml", []byte(test.file), nil)
 			if err != nil {
 				t.Fatal(err)
 			}

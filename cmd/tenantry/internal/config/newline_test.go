@@ -62,7 +62,7 @@ func TestPasswordInAVariableKeepsItsSpaces(t *testing.T) {
 }
 
 func TestNewlineAloneTurnsNothingOff(t *testing.T) {
-	_, err := config.Parse("c.yaml", nil, []string{"TENANTRY_TLS_CLIENT_CA=\n"})
+	_, err := config.Options{}.Parse("c.yaml", nil, []string{"TENANTRY_TLS_CLIENT_CA=\n"})
 	if err == nil {
 		t.Error("a newline counts as no file")
 	}

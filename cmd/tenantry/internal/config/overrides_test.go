@@ -30,7 +30,7 @@ func TestKindOverridesWithHeaders(t *testing.T) {
 	if err := os.WriteFile(key, []byte("s3cret"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c, err := config.Parse(filepath.Join(folder, "c.yaml"),
+	c, err := config.Options{}.Parse(filepath.Join(folder, "c.yaml"),
 		[]byte("kinds: {overrides: {role: {origin: {headers: {A: s3cret, B: {file: key}}}}}}"), nil)
 	if err != nil {
 		t.Fatal(err)

@@ -113,7 +113,8 @@ func FuzzPortFromVariable(f *testing.F) {
 		f.Add(value)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
-		c, err := config.Parse("f", []byte(`listen: {rpc: "[::1]:${PORT}"}`), []string{"PORT=" + value})
+		c, err := config.Options{}.Parse("f",
+			[]byte(`listen: {rpc: "[::1]:${PORT}"}`), []string{"PORT=" + value})
 		if err != nil {
 			return
 		}

@@ -92,7 +92,7 @@ func TestPostgresSettings(t *testing.T) {
 		},
 	} {
 		var got string
-		if c, err := config.Parse("t.yaml", []byte(tt.text), nil); err != nil {
+		if c, err := new(config.Options).Parse("t.yaml", []byte(tt.text), nil); err != nil {
 			got = err.Error()
 		} else {
 			set, _ := c.Kinds.Set()

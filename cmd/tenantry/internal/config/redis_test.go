@@ -9,7 +9,8 @@ import (
 )
 
 func TestRedisURLIsNeverShown(t *testing.T) {
-	c, err := config.Parse("f", []byte(`redis: {addresses: ["rediss://app:hunter2,%2F@bus/0", b:1]}`),
+	c, err := config.Options{}.Parse("f",
+		[]byte(`redis: {addresses: ["rediss://app:hunter2,%2F@bus/0", b:1]}`),
 		[]string{"REDIS_PORT=6380"})
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +28,8 @@ func TestRedisURLIsNeverShown(t *testing.T) {
 		"http://:hunter2@bus", "redis://bus?password=hunter2", "bus:6380,password=hunter2",
 		"redis://:hunter2@bus:0", "redis://:hunter2@bus:99999", "redis://app:hunter2",
 	} {
-		_, err := config.Parse("f", fmt.Appendf(nil, "redis: {addresses: [%q]}", address), nil)
+		_, err := config.Options{}.Parse("f",
+			fmt.Appendf(nil, "redis: {addresses: [%q]}", address), nil)
 		if fmt.Fprintln(&shown, err); err == nil {
 			t.Errorf("accepted %s", address)
 		}
@@ -51,7 +53,7 @@ func TestRedisSection(t *testing.T) {
 		`mode: sentinel`:                               "redis.master_name: is empty",
 		`sentinel_password: x`:                         "set redis.mode to sentinel",
 	} {
-		c, err := config.Parse("f", []byte("redis: {"+text+"}"), nil)
+		c, err := config.Options{}.Parse("f", []byte("redis: {"+text+"}"), nil)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprint(c.Redis.Connections, " connections ", c.Redis.Warnings())
@@ -82,7 +84,8 @@ func TestRedisDatabase(t *testing.T) {
 		{`addresses: ["redis://a/"]`, "REDIS_DB=", ""},
 		{`addresses: ["redis://u:x,db=3,y@a"]`, "", ""},
 	} {
-		c, err := config.Parse("f", []byte("redis: {"+test.section+"}"), []string{test.variable})
+		c, err := config.Options{}.Parse("f",
+			[]byte("redis: {"+test.section+"}"), []string{test.variable})
 		got := ""
 		if err != nil {
 			got = "error: " + err.Error()

@@ -78,7 +78,7 @@ func TestFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c, err := config.Parse(filepath.Join(folder, "tenantry.yaml"), []byte(`
+	c, err := config.Options{}.Parse(filepath.Join(folder, "tenantry.yaml"), []byte(`
 origin: {token_file: token, headers: {X-Other: {file: key}}}
 kinds: {file: kinds.yaml}
 auth: {mode: jwt, jwt: {issuer: i, audience: a, jwks: keys.json}}

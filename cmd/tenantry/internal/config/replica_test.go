@@ -39,7 +39,7 @@ func TestReplicaIgnoresTheCluster(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg, err := config.Parse("f.yaml", []byte(withoutTopics+c.file), c.environ)
+			cfg, err := config.Options{}.Parse("f.yaml", []byte(withoutTopics+c.file), c.environ)
 			if err != nil || !cfg.IsReplica() {
 				t.Fatalf("no replica: %v", err)
 			}
@@ -62,7 +62,7 @@ func TestReplicaRefusals(t *testing.T) {
 		withoutTopics + "cluster: {join: ['seed:7946']}": "replicas know nothing of each other",
 		withoutTopics + "cluster: {nodes: 2}":            "cluster.nodes",
 	} {
-		_, err := config.Parse("f.yaml", []byte(asReplica+file), nil)
+		_, err := config.Options{}.Parse("f.yaml", []byte(asReplica+file), nil)
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", file, err, want)
 		}
@@ -70,7 +70,8 @@ func TestReplicaRefusals(t *testing.T) {
 }
 
 func TestReplicaStillProtectsClients(t *testing.T) {
-	cfg, err := config.Parse("f.yaml", []byte(asReplica+withoutTopics+"listen: {rpc: ':7070'}"), nil)
+	cfg, err := config.Options{}.Parse("f.yaml",
+		[]byte(asReplica+withoutTopics+"listen: {rpc: ':7070'}"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

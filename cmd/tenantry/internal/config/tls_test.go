@@ -50,7 +50,7 @@ func TestCertificates(t *testing.T) {
 					authority.File)
 				key = "cluster.tls.cert"
 			}
-			_, err := config.Parse("c.yaml", []byte(file), nil)
+			_, err := config.Options{}.Parse("c.yaml", []byte(file), nil)
 			switch {
 			case want == "" && err != nil:
 				t.Errorf("%s as %s: %v", test.name, key, err)
@@ -79,7 +79,7 @@ func TestIncompleteTLS(t *testing.T) {
 		"cluster: {tls: {cert: CERT, key: KEY}}": "cluster.tls.ca: is missing; cluster.tls.cert needs it",
 	} {
 		file = strings.NewReplacer("CERT", pair.Cert, "KEY", pair.Key, "CA", authority.File).Replace(file)
-		_, err := config.Parse("c.yaml", []byte(file), nil)
+		_, err := config.Options{}.Parse("c.yaml", []byte(file), nil)
 		if err == nil || !strings.HasPrefix(err.Error(), "c.yaml:1: "+want) ||
 			strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: got %v, want %s", file, err, want)

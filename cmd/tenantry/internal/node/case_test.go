@@ -27,7 +27,7 @@ func TestNamesAreFolded(t *testing.T) {
 	if err := os.WriteFile(tokens, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	file, err := config.Parse("c.yaml", []byte(`
+	file, err := config.Options{}.Parse("c.yaml", []byte(`
 tenants: {case: lower, preload: [TENANT-0001]}
 kinds: {overrides: {role: {key_case: upper}, user-status: {key_case: lower}}}
 limits: {overrides: {TENANT-*: {tenant_bytes: 1MiB}}}

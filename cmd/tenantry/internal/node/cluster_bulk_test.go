@@ -22,7 +22,7 @@ const (
 
 func withBulkOrigin(t *testing.T) Option {
 	const text = "{kinds: {preset: saas}, decisions: {plan: true}}"
-	file, err := config.Parse("c.yaml", []byte(text), nil)
+	file, err := config.Options{}.Parse("c.yaml", []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -65,7 +65,7 @@ func (l *crmLoad) add(other crmLoad) {
 // withCRM runs a test in a cluster whose configuration is a file. The origin has no tenants yet.
 func withCRM(t *testing.T, nodes int, file string, test func(c *testCluster, s *crmService)) {
 	t.Helper()
-	parsed, err := config.Parse("c.yaml", []byte(file), nil)
+	parsed, err := config.Options{}.Parse("c.yaml", []byte(file), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -424,7 +424,7 @@ func TestKindWithoutEventsGetsNoCopy(t *testing.T) {
 func TestReloadEndsTheCopiesOfReads(t *testing.T) {
 	withProfiles(t, unaudited, func(p *profiles) {
 		p.heatProfile()
-		other, err := config.Parse("c.yaml",
+		other, err := config.Options{}.Parse("c.yaml",
 			[]byte("kinds: {preset: crm-live, overrides: {user: {document: {value: doc.notes}}}}"), nil)
 		if err != nil {
 			p.Fatal(err)

@@ -50,7 +50,7 @@ type shop struct {
 func inShop(t *testing.T, users int, settings string, test func(s *shop)) {
 	t.Helper()
 	t.Parallel()
-	file, err := config.Parse("c.yaml", []byte(settings), nil)
+	file, err := config.Options{}.Parse("c.yaml", []byte(settings), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

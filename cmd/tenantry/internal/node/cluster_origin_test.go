@@ -34,7 +34,7 @@ type service struct {
 
 func withService(t *testing.T, test func(s *service)) {
 	t.Helper()
-	file, err := config.Parse("c.yaml", []byte("kinds: {preset: crm}"), nil)
+	file, err := config.Options{}.Parse("c.yaml", []byte("kinds: {preset: crm}"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,7 +19,7 @@ func (h *hotCluster) suspendBehindLag(lag time.Duration) {
 func (h *hotCluster) reloadKinds(overrides string) {
 	h.Helper()
 	file := "kinds: {preset: crm-live, overrides: {" + overrides + "}}\n"
-	parsed, err := config.Parse("c.yaml", []byte(file), nil)
+	parsed, err := config.Options{}.Parse("c.yaml", []byte(file), nil)
 	if err != nil {
 		h.Fatal(err)
 	}

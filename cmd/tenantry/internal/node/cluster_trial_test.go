@@ -177,7 +177,7 @@ func TestReloadTriesTheInputsOfDecisions(t *testing.T) {
 	withHotCluster(t, crmLive, 3, func(h *hotCluster) {
 		const file = "kinds: {preset: crm-live, overrides: {role: {document: {value: {permissions: " +
 			"doc.version}}}}}"
-		parsed, err := config.Parse("c.yaml", []byte(file), nil)
+		parsed, err := config.Options{}.Parse("c.yaml", []byte(file), nil)
 		if err != nil {
 			h.Fatal(err)
 		}

@@ -33,7 +33,7 @@ type wallet struct {
 // withWallet runs a test in a cluster of three nodes, of which the first is no owner.
 func withWallet(t *testing.T, settings string, test func(w *wallet)) {
 	t.Helper()
-	file, err := config.Parse("c.yaml", []byte(settings+walletGateway), nil)
+	file, err := config.Options{}.Parse("c.yaml", []byte(settings+walletGateway), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

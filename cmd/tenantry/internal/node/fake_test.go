@@ -68,7 +68,7 @@ func TestFakeDecidesLikeANode(t *testing.T) {
 
 func compareFake(t *testing.T, fake *clienttest.Fake, presetAndItems string) {
 	t.Helper()
-	file, err := config.Parse("c.yaml", []byte("kinds:\n  preset: "+presetAndItems), nil)
+	file, err := config.Options{}.Parse("c.yaml", []byte("kinds:\n  preset: "+presetAndItems), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

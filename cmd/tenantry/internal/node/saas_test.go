@@ -15,7 +15,7 @@ import (
 
 // TestSaaS changes the sample service, and follows the verdicts of a node and of a near cache.
 func TestSaaS(t *testing.T) {
-	file, err := config.Parse("c.yaml",
+	file, err := config.Options{}.Parse("c.yaml",
 		[]byte("{kinds: {preset: saas}, tenants: {case: lower}}"), nil)
 	if err != nil {
 		t.Fatal(err)

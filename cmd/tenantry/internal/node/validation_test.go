@@ -39,7 +39,7 @@ func TestValidConfigurationsStart(t *testing.T) {
 			values = values[:min(len(values), 2)]
 		}
 		for _, value := range values {
-			cfg, err := config.Parse("", nil, []string{
+			cfg, err := config.Options{}.Parse("", nil, []string{
 				// The preset has many more kinds, and takes much longer to read.
 				config.Variable("kinds.file") + "=../../../../deploy/kinds/grpc-gateway.yaml",
 				config.Variable(key.Path) + "=" + value,

@@ -104,7 +104,7 @@ func TestSuggest(t *testing.T) {
 				got += "; " + strings.TrimSpace(line)
 			}
 			got, then = strings.TrimPrefix(got, "; "), s.Then
-			if _, err := config.Parse("c.yaml", []byte(s.YAML), nil); err != nil {
+			if _, err := new(config.Options).Parse("c.yaml", []byte(s.YAML), nil); err != nil {
 				t.Error(c.name, err)
 			}
 		}

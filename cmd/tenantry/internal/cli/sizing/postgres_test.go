@@ -23,7 +23,7 @@ kinds:
 
 // estimate returns the results for two nodes, 2,100 tenants, and 5 % noes.
 func estimate(t rapid.TB, file string, reads, events int, environ ...string) map[string]float64 {
-	cfg, err := config.Parse("tenantry.yaml", []byte(file), environ)
+	cfg, err := config.Options{}.Parse("tenantry.yaml", []byte(file), environ)
 	if err != nil {
 		t.Fatal(err)
 	}

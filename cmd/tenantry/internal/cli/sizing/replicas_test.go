@@ -17,7 +17,8 @@ const withoutRedis = "TENANTRY_REDIS_MODE=none"
 
 // replicasFor plans for machines with 2 cores and 4 GiB.
 func replicasFor(l Load) (*Plan, error) {
-	cfg, err := config.Parse("tenantry.yaml", []byte(balancesInPostgres), []string{withoutRedis})
+	cfg, err := config.Options{}.Parse("tenantry.yaml",
+		[]byte(balancesInPostgres), []string{withoutRedis})
 	if err != nil {
 		return nil, err
 	}
