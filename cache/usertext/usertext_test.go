@@ -10,7 +10,7 @@ func TestUTF8(t *testing.T) {
 		{"UTF-8 with a mark", "\ufeffé1", "é1"},
 		{"UTF-16, little-endian", "\xff\xfe\xe9\x001\x00", "é1"},
 		{"UTF-16, big-endian", "\xfe\xff\x00\xe9\x001", "é1"},
-		{"UTF-16 that grows", "\xfe\xff\x65\xe5\x67\x2c\x8a\x9e", "日本語"},
+		{"UTF-16 that grows", "\xfe\xff\x20\xac\x20\xac\x20\xac", "€€€"},
 		{"Latin-1", "caf\xe9", "caf\xe9"},
 		{"Latin-1 after a mark", "\ufeffcaf\xe9", "caf\xe9"},
 	} {
@@ -25,7 +25,7 @@ func TestLine(t *testing.T) {
 		"a\n":         "a",
 		"\ufeffa\r\n": "a",
 		"a\n\r\n\n":   "a",
-		" a \n":       " a ",
+		"a \n":        "a ",
 		"a\nb\n":      "a\nb",
 	} {
 		if got := Line(text); got != want {

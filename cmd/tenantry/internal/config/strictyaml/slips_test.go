@@ -33,7 +33,7 @@ func TestSlips(t *testing.T) {
 		{"name: \"a\u00a0b\" # \u00a0\nwords: [a,\n\tb,]\n", "<nil>"},
 		{"name: |\n  select a,\n  \tb – *\n\non: [\n", "f:5: not YAML"},
 		{"name: |\n  select a,\ninner:\n\tlimit: 1\n", "f:4: has a tab"},
-		{"{\n\t\"nmae\": 1\n}", "f:2: nmae: unknown key"},
+		{"{\n\t\"other\": 1\n}", "f:2: other: unknown key"},
 		{"inner: {limit: 6,\n  } # \u00a0\n", "f:1: inner.limit"},
 	} {
 		err := strictyaml.Decode("f", []byte(test.text), new(root)).Err()
