@@ -27,7 +27,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/peers"
@@ -124,19 +123,18 @@ func accessTable() map[string]string {
 		"tenantry.v1.ClusterService/DropTenant":      "admin",
 		"tenantry.v1.ClusterService/Drain":           "operator",
 
-		"tenantry.v1.AuditService/GetAudit":       "admin, unimplemented",
-		"tenantry.v1.AuditService/AuditTenant":    "admin, unimplemented",
-		"tenantry.v1.AuditService/CompareEntry":   "admin, unimplemented",
-		"tenantry.v1.AuditService/InvalidateKind": "admin, unimplemented",
+		"tenantry.v1.AuditService/GetAudit":       "admin",
+		"tenantry.v1.AuditService/AuditTenant":    "admin",
+		"tenantry.v1.AuditService/CompareEntry":   "admin",
+		"tenantry.v1.AuditService/InvalidateKind": "admin",
 
 		"tenantry.v1.PeerService/Get":          "nodes",
 		"tenantry.v1.PeerService/Peek":         "nodes",
 		"tenantry.v1.PeerService/Activity":     "nodes",
 		"tenantry.v1.PeerService/TenantStates": "nodes",
-		"tenantry.v1.PeerService/Export":       "nodes, failed_precondition",
+		"tenantry.v1.PeerService/Export":       "nodes",
 		"tenantry.v1.PeerService/Tenants":      "nodes",
 		"tenantry.v1.PeerService/Keys":         "nodes",
-		"tenantry.v1.PeerService/Fence":        "nodes, unimplemented",
 
 		"grpc.health.v1.Health/Check":                                   "everybody",
 		"grpc.health.v1.Health/Watch":                                   "everybody",
@@ -213,10 +211,9 @@ func newAccessServer(t *testing.T) *accessServer {
 	}
 	var handler http.Handler
 	s.harness = serve(t, func(c *rpc.Config) {
-		c.Authenticate, c.Secrets = accessTokens().Authenticate, []string{clusterSecret}
-		c.Drain, c.Proxy = func() {}, s.proxy
-		c.Describe = func() *tenantryv1.GetNodeResponse { return new(tenantryv1.GetNodeResponse) }
-		c.History = func(int) *tenantryv1.GetHistoryResponse { return new(tenantryv1.GetHistoryResponse) }
+		c.Authenticate = accessTokens().Authenticate
+		c.Proxy = s.proxy
+		c.Process.Drain = func() {}
 		routes, _ := rpc.NewRoutes([]rpc.Route{{Pattern: "/", Operation: "x", SkipCredits: true}})
 		c.Gateway = func() *rpc.Gateway {
 			return &rpc.Gateway{Proxy: "caddy", TenantHeader: "X-Tenant-Id", UserHeader: "U", Routes: routes}
@@ -250,7 +247,8 @@ func seedAccess(t *testing.T, n *rpctest.Node) {
 	} {
 		n.Set("acme", kind, "x", fresh(value))
 	}
-	n.Activate(shard.Description{Summary: shard.Summary{Name: "acme"}})
+	n.Activate("acme")
+	n.OnWatch = sendAll(&shard.Update{Proven: true}) // so that each call ends
 	rings, members := newRings(t, 1)
 	n.SetView(rpctest.View{Ring: rings[0], Members: members, Owns: func(string) bool { return true }})
 }

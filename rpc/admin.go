@@ -23,20 +23,18 @@ import (
 	"github.com/tenantry/tenantry/rpc/peers"
 )
 
-// AdminConfig configures the handler of the admin port. Fields without a default are required,
-// except Pprof.
+// AdminConfig configures the handler of the admin port.
 type AdminConfig struct {
 	Readiness Readiness
 	// Faults are the latest ones. They name tenants, so /readyz shows them only to callers with
 	// [auth.ScopeAdmin] for all tenants.
 	Faults *faults.Log
-	// Load is [Config.Load]. /readyz shows it to the same callers as Faults. Default: unknown.
+	// Load is [Process.Load]. /readyz shows it to the same callers as Faults.
 	Load func() *tenantryv1.NodeLoad
 	// RPCAddress is the address of the rpc port, in [AddressHeader] of each response.
 	RPCAddress string
 	Metrics    prometheus.Gatherer
-	// OperatorMetrics replaces Metrics for callers with [auth.ScopeAdmin] for all tenants. Default:
-	// Metrics.
+	// OperatorMetrics replaces Metrics for callers with [auth.ScopeAdmin] for all tenants.
 	OperatorMetrics prometheus.Gatherer
 	// Authenticate finds the caller of /metrics and /debug/pprof/. The other paths are for everybody.
 	Authenticate auth.Authenticate
@@ -45,10 +43,9 @@ type AdminConfig struct {
 	// Pprof enables /debug/pprof/ for callers with [auth.ScopeAdmin] for all tenants.
 	Pprof bool
 	// Services is the handler of the rpc port. The console calls its services through the admin port.
-	// Default: no services.
 	Services http.Handler
 	// RefuseServices returns why a request may not see the data of tenants, or an empty text. The
-	// services authenticate the caller themselves. Default: they accept every request.
+	// services authenticate the caller themselves.
 	RefuseServices func(*http.Request) string
 }
 
@@ -74,14 +71,12 @@ func NewAdmin(cfg AdminConfig) http.Handler {
 	for _, pattern := range []string{"GET /{$}", "GET /assets/"} {
 		mux.Handle(pattern, page)
 	}
-	if cfg.Services != nil {
-		for _, name := range []string{
-			tenantryv1connect.CacheServiceName, tenantryv1connect.EntitlementServiceName,
-			tenantryv1connect.ClusterServiceName, tenantryv1connect.AuditServiceName,
-			tenantryv1connect.KeyServiceName,
-		} {
-			mux.Handle("POST /"+name+"/", cfg.serveServices())
-		}
+	for _, name := range []string{
+		tenantryv1connect.CacheServiceName, tenantryv1connect.EntitlementServiceName,
+		tenantryv1connect.ClusterServiceName, tenantryv1connect.AuditServiceName,
+		tenantryv1connect.KeyServiceName,
+	} {
+		mux.Handle("POST /"+name+"/", cfg.serveServices())
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(AddressHeader, cfg.RPCAddress)
@@ -95,10 +90,7 @@ func (cfg *AdminConfig) serveMetrics(limit int) http.Handler {
 	anyCaller := func(context.Context) error { return nil }
 	options := promhttp.HandlerOpts{EnableOpenMetrics: true, MaxRequestsInFlight: limit}
 	public := promhttp.HandlerFor(cfg.Metrics, options)
-	whole := public
-	if cfg.OperatorMetrics != nil {
-		whole = promhttp.HandlerFor(cfg.OperatorMetrics, options)
-	}
+	whole := promhttp.HandlerFor(cfg.OperatorMetrics, options)
 	return cfg.only(anyCaller, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if request.AuthorizeOperator(r.Context()) == nil {
 			whole.ServeHTTP(w, r)
@@ -129,7 +121,7 @@ func (cfg *AdminConfig) only(authorize func(context.Context) error,
 // pages of other origins may call only that one.
 func (cfg *AdminConfig) serveServices() http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if reason := cfg.refusal(r); reason != "" {
+		if reason := cfg.RefuseServices(r); reason != "" {
 			rest.WriteError(w, &request.Error{
 				Code: connect.CodePermissionDenied, Reason: "unprotected", Message: reason,
 			})
@@ -140,14 +132,6 @@ func (cfg *AdminConfig) serveServices() http.HandlerFunc {
 		r.Header.Del("Accept-Encoding") // a compressor takes more memory than all that many pages need
 		cfg.Services.ServeHTTP(w, r)
 	}
-}
-
-// refusal calls RefuseServices, if there is one.
-func (cfg *AdminConfig) refusal(r *http.Request) string {
-	if cfg.RefuseServices == nil {
-		return ""
-	}
-	return cfg.RefuseServices(r)
 }
 
 // AddressHeader is the header by which clients recognize the admin port.
@@ -168,7 +152,7 @@ func (cfg *AdminConfig) serveReadyz() http.HandlerFunc {
 		isOperator := err == nil && request.AuthorizeOperator(ctx) == nil
 		readiness := cfg.Readiness.PublicReadiness
 		var shown []json.RawMessage
-		if isOperator && cfg.refusal(r) == "" {
+		if isOperator && cfg.RefuseServices(r) == "" {
 			readiness = cfg.Readiness.Readiness
 			for _, f := range cfg.Faults.Recent(maxFaults) {
 				text, _ := protojson.Marshal(clusterservice.FaultMessage(&f, ""))
@@ -176,7 +160,7 @@ func (cfg *AdminConfig) serveReadyz() http.HandlerFunc {
 			}
 		}
 		var load json.RawMessage
-		if isOperator && cfg.Load != nil {
+		if isOperator {
 			load, _ = protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(cfg.Load())
 		}
 		ready, reasons, degraded := readiness()

@@ -18,6 +18,9 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
+	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
 )
@@ -57,7 +60,7 @@ func TestActiveStatuses(t *testing.T) {
 	} {
 		h := serve(t, func(c *rpc.Config) {
 			if test.active != nil {
-				c.ActiveStatuses = func() []string { return test.active }
+				c.Decisions = func() rpc.DecisionSettings { return rpc.DecisionSettings{Active: test.active} }
 			}
 		})
 		seedAuthorize(h.node)
@@ -326,5 +329,28 @@ func TestAuthorizeReadsConcurrently(t *testing.T) {
 		authorize("ann", "crm.leads.create"))
 	if err != nil || !got.GetAllowed() {
 		t.Errorf("got %v, %v", got, err)
+	}
+}
+
+// BenchmarkAuthorize decides for a user with three roles of 20 permissions each, all in memory.
+func BenchmarkAuthorize(b *testing.B) {
+	permissions := `"crm.reports.run"` + strings.Repeat(`,"crm.contacts.merge"`, 18) + `,"crm.leads.*"`
+	node := rpctest.NewNode(b)
+	seedAuthorize(node)
+	node.Set("t", "user-status", "ann", fresh(`{"status":"active","roles":["a","b","c"]}`))
+	for _, role := range []string{"a", "b", "c"} {
+		node.Set("t", "role", role, fresh(`{"permissions":[`+permissions+`]}`))
+	}
+	cfg := handlertest.Config(node, "n1")
+	cfg.Node = node.Node // it records no reads
+	s := rpc.NewHandler(cfg).Redis().Entitlements
+	caller, _ := auth.Anonymous(b.Context(), nil)
+	ctx := request.WithCaller(b.Context(), caller)
+	req := &tenantryv1.AuthorizeRequest{Tenant: "t", UserId: "ann", Operation: createLead}
+	b.ReportAllocs()
+	for b.Loop() {
+		if res, err := s.Authorize(ctx, req); err != nil || !res.GetAllowed() {
+			b.Fatal(res, err)
+		}
 	}
 }

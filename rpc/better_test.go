@@ -60,8 +60,8 @@ import (
 //	heard      its stand-in is from an event of ten seconds ago
 //	old        the change that it knows of is an hour old
 //	congested  its reads queue for the origin
-//	0.6        it runs that release, and does not say that a value stands in
-//	0.1        it runs that release, and knows no decisions
+//	0.8        it runs that release, whose rules are older
+//	ancient    it is older than that
 //
 // The result is a level with "yes" or "no" and the node that it names, or the reason of an error.
 // A node that decides names the last other node that gave it an input. "after" gives the wait, if
@@ -107,8 +107,10 @@ func runCase(t *testing.T, given string) (result string) {
 			switch n := nodes[i]; {
 			case n.is("dead"):
 				m.Kill()
-			case n.is("0.1"):
-				ms.downgrade(m, n)
+			case n.is("0.8"):
+				ms.withOlderRules(m)
+			case n.is("ancient"):
+				ms.makeTooOld(m)
 			}
 		}
 		for i := 0; i < 300 && strings.HasPrefix(request, "late"); i++ {
@@ -119,7 +121,9 @@ func runCase(t *testing.T, given string) (result string) {
 		if took := time.Since(began).Round(100 * time.Millisecond); took > 0 {
 			result += fmt.Sprint(" after ", took.Seconds(), "s")
 		}
-		time.Sleep(time.Minute) // an origin read outlives its caller
+		for _, n := range nodes {
+			time.Sleep(n.delay) // an origin read outlives its caller
+		}
 	})
 	return result
 }
@@ -207,10 +211,10 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 			a.Source = cache.SourceEvent
 		case "grace":
 			a.State = cache.Provisional
-			a.StandsIn = !n.is("0.6") && !n.is("0.1")
+			a.StandsIn = true
 		case "stale":
 			a.State = cache.Stale
-			a.StandsIn = !n.is("0.6") && !n.is("0.1")
+			a.StandsIn = true
 		case "lagging":
 			a.State = cache.Stale
 		case "cold", "changed":
@@ -230,7 +234,7 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 		case "after":
 			n.delay, _ = time.ParseDuration(words[i+1])
 		case "forwarder", "holder", "owner", "follower", "fresh", "dead", "no", "recent", "knows",
-			"hears", "heard", "old", "congested", "0.6", "0.1", n.delay.String():
+			"hears", "heard", "old", "congested", "0.8", "ancient", n.delay.String():
 		default:
 			t.Fatalf("unknown word %q in %q", word, words)
 		}

@@ -66,7 +66,7 @@ func fullDescription() shard.Description {
 
 func TestGetTenant(t *testing.T) {
 	h := serve(t, nil)
-	h.node.Activate(fullDescription())
+	h.node.SetDescription(fullDescription())
 	want := &tenantryv1.GetTenantResponse{
 		Tenant: "acme", Node: "n1", Epoch: 42, Owners: []string{"n1"},
 		State:   tenantryv1.TenantState_TENANT_STATE_LIVE,
@@ -124,9 +124,7 @@ func TestGetTenant(t *testing.T) {
 func TestListTenants(t *testing.T) {
 	h := serve(t, nil)
 	for i := range 250 {
-		h.node.Activate(shard.Description{Summary: shard.Summary{
-			Name: fmt.Sprintf("t%03d", i), State: shard.Live, Entries: i,
-		}})
+		h.node.Activate(fmt.Sprintf("t%03d", i))
 	}
 	c := h.cluster(t)
 	var names []string
@@ -162,7 +160,7 @@ func TestListTenants(t *testing.T) {
 
 func TestOperations(t *testing.T) {
 	h := serve(t, nil)
-	h.node.Activate(fullDescription())
+	h.node.SetDescription(fullDescription())
 	c := h.cluster(t)
 	nodes := func(got interface{ GetNodes() []string }, err error) []string {
 		t.Helper()
@@ -201,9 +199,14 @@ func TestOperations(t *testing.T) {
 
 func TestListMembers(t *testing.T) {
 	h := serve(t, func(c *rpc.Config) {
-		c.Version, c.Zone, c.Address = "v1.2.3", "a", "10.0.0.1:7070"
+		c.Members = func() []rpc.Member {
+			return []rpc.Member{{
+				Name: "n1", Zone: "a", Address: "10.0.0.1:7070", Version: "v1.2.3",
+				State: tenantryv1.Member_STATE_READY, BusLive: true,
+			}}
+		}
 	})
-	h.node.Activate(fullDescription())
+	h.node.SetDescription(fullDescription())
 	want := &tenantryv1.ListMembersResponse{Node: "n1", Epoch: 42, Members: []*tenantryv1.Member{{
 		Name: "n1", Zone: "a", RpcAddress: "10.0.0.1:7070", Version: "v1.2.3",
 		State: tenantryv1.Member_STATE_READY, Epoch: 42, BusLive: true, ActiveTenants: 1,
@@ -214,7 +217,7 @@ func TestListMembers(t *testing.T) {
 	}
 	h.node.SetReadiness([]string{"draining"}, nil)
 	got, err = h.cluster(t).ListMembers(t.Context(), &tenantryv1.ListMembersRequest{})
-	if err != nil || got.GetMembers()[0].GetState() != tenantryv1.Member_STATE_DRAINING {
+	if err != nil || !slices.Equal(got.GetMembers()[0].GetReasons(), []string{"draining"}) {
 		t.Errorf("%v, %v", got, err)
 	}
 }
@@ -293,7 +296,7 @@ func TestOperationsNeedScope(t *testing.T) {
 		}
 	})
 	for _, tenant := range []string{"acme", "other"} {
-		h.node.Activate(shard.Description{Summary: shard.Summary{Name: tenant}})
+		h.node.Activate(tenant)
 	}
 	try := func(caller string) string {
 		c := h.cluster(t, connect.WithInterceptors(headers{"Authorization": caller}))

@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"connectrpc.com/connect"
 
@@ -19,14 +20,14 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
 )
 
 // clusterSecret authenticates the nodes of a test.
-const clusterSecret = "between-the-nodes-of-a-test"
+const clusterSecret = handlertest.Secret
 
 // logBuffer is safe for concurrent use.
 type logBuffer struct {
@@ -49,11 +50,12 @@ func (l *logBuffer) String() string {
 // member is a node of a cluster.
 type member struct {
 	*rpctest.Host
-	node *rpctest.Node
-	peer shard.Peer
-	url  string
-	http *http.Client
-	log  *logBuffer
+	node    *rpctest.Node
+	handler *rpc.Handler
+	peer    shard.Peer
+	url     string
+	http    *http.Client
+	log     *logBuffer
 }
 
 // members are the nodes n1, n2, … on one network. All except n1 own every tenant.
@@ -73,23 +75,25 @@ func newMembers(t *testing.T, n int, change func(name string, c *rpc.Config)) *m
 	}
 	for i, p := range all {
 		m := &member{
-			node: &rpctest.Node{Clock: time.Hour}, peer: p, url: p.URL,
+			node: rpctest.NewNode(t), peer: p, url: p.URL,
 			http: &http.Client{Transport: &ms.network}, log: new(logBuffer),
 		}
 		log := slog.New(slog.NewTextHandler(m.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		epoch := func() uint64 { return uint64(40 + i) }
-		p2p := peers.New(peers.Config{
-			Self: p.Name, Epoch: epoch, Secret: clusterSecret, Transport: &ms.network, Logger: log,
-		})
+		calls := handlertest.PeersConfig(p.Name, &ms.network)
+		calls.Epoch = epoch
+		calls.Logger = log
+		p2p := peers.New(calls)
 		runPeers(t, p2p)
-		cfg := rpc.Config{
-			Node: m.node, Readiness: m.node, Authenticate: auth.Anonymous, Name: p.Name, Epoch: epoch,
-			Peers: p2p, Secrets: []string{clusterSecret}, Logger: log,
-		}
+		cfg := handlertest.Config(m.node, p.Name)
+		cfg.Cluster.Epoch = epoch
+		cfg.Cluster.Peers = p2p
+		cfg.Logger = log
 		if change != nil {
 			change(p.Name, &cfg)
 		}
-		m.Host = ms.network.Serve(p.Name, rpc.NewHandler(cfg))
+		m.handler = rpc.NewHandler(cfg)
+		m.Host = ms.network.Serve(p.Name, m.handler)
 		others := slices.Delete(slices.Clone(all), i, i+1)
 		v := rpctest.View{Peers: others, Others: others}
 		if i > 0 {
@@ -99,6 +103,53 @@ func newMembers(t *testing.T, n int, change func(name string, c *rpc.Config)) *m
 		ms.all = append(ms.all, m)
 	}
 	return ms
+}
+
+// previousRules is the version of the rules in release 0.8.0.
+const previousRules = 3
+
+// changeAnswers lets a function change what a member answers to the reads of other nodes.
+func (ms *members) changeAnswers(m *member, change func(*tenantryv1.PeerServiceGetResponse)) {
+	ms.network.Serve("inner-"+m.peer.Name, m.handler)
+	inner := tenantryv1connect.NewPeerServiceClient(m.http, "http://inner-"+m.peer.Name)
+	get := func(ctx context.Context,
+		req *tenantryv1.PeerServiceGetRequest) (*tenantryv1.PeerServiceGetResponse, error) {
+		served, _ := connect.CallInfoForHandlerContext(ctx)
+		served.ResponseHeader().Set(peers.ProcessHeader, "1")
+		ctx, call := connect.NewClientContext(ctx)
+		call.RequestHeader().Set(peers.SecretHeader, clusterSecret)
+		res, err := inner.Get(ctx, req)
+		if err == nil {
+			change(res)
+		}
+		return res, err
+	}
+	m.Host = ms.network.Serve(m.peer.Name,
+		connect.NewUnaryHandlerSimple(tenantryv1connect.PeerServiceGetProcedure, get))
+}
+
+// withOlderRules gives a member the rules of 0.8.0, by which each question gets a yes.
+func (ms *members) withOlderRules(m *member) {
+	ms.changeAnswers(m, func(res *tenantryv1.PeerServiceGetResponse) {
+		res.Rules = previousRules
+		for _, r := range res.GetResults() {
+			if r.GetVerdict() != nil {
+				r.Verdict.Reasons = nil
+			}
+		}
+	})
+}
+
+// makeTooOld removes the header from a member's responses that each supported release sends.
+func (ms *members) makeTooOld(m *member) {
+	m.Host = ms.network.Serve(m.peer.Name, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		whole := httptest.NewRecorder()
+		m.handler.ServeHTTP(whole, r)
+		maps.Copy(w.Header(), whole.Header())
+		w.Header().Del(peers.ProcessHeader)
+		w.WriteHeader(whole.Code)
+		w.Write(whole.Body.Bytes())
+	}))
 }
 
 // runPeers runs peers until the end of the test.
@@ -124,6 +175,16 @@ func bubbleWith(t *testing.T, n int, change func(name string, c *rpc.Config),
 	test func(t *testing.T, ms *members)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { test(t, newMembers(t, n, change)) })
+}
+
+// hang is a Wait for an origin that never answers. Shared reads outlive their callers.
+func hang(t *testing.T) func(context.Context, rpctest.Entry) {
+	return func(ctx context.Context, _ rpctest.Entry) {
+		select {
+		case <-ctx.Done():
+		case <-t.Context().Done():
+		}
+	}
 }
 
 // set sets an entry on all owners.

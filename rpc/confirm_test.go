@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
@@ -32,9 +33,8 @@ func TestInvitationEndsASharedAbsence(t *testing.T) {
 		var nodes []*definedNode
 		bubbleWith(t, 2, func(_ string, c *rpc.Config) {
 			n := &definedNode{Node: c.Node.(*rpctest.Node)}
-			c.Node = n
-			c.Decisions = func() rpc.DecisionOptions { return *n.options.Load() }
-			c.ConfirmNo = func() bool { return true }
+			c.Decisions = n.settings
+			handlertest.ConfirmNo(c, func() bool { return true })
 			c.Gateway = func() *rpc.Gateway { return gateway }
 			nodes = append(nodes, n)
 		}, func(t *testing.T, ms *members) {

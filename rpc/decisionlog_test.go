@@ -10,15 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/google/go-cmp/cmp"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tenantry/tenantry/cache"
-	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/peers"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
@@ -120,27 +117,9 @@ func (c *loggedCluster) guard(line, user string, headers ...string) string {
 		res.Header["Tenantry-User"])
 }
 
-// withoutRoles makes the owners omit roles, as 0.4.0 does.
-func (c *loggedCluster) withoutRoles() {
+func (c *loggedCluster) withOlderOwners() {
 	for _, m := range c.all[1:] {
-		c.network.Serve("inner-"+m.peer.Name, rpc.NewHandler(rpc.Config{
-			Node: m.node, Name: m.peer.Name, Secrets: []string{clusterSecret},
-		}))
-		inner := tenantryv1connect.NewPeerServiceClient(m.http, "http://inner-"+m.peer.Name)
-		get := func(ctx context.Context,
-			req *tenantryv1.PeerServiceGetRequest) (*tenantryv1.PeerServiceGetResponse, error) {
-			ctx, call := connect.NewClientContext(ctx)
-			call.RequestHeader().Set(peers.SecretHeader, clusterSecret)
-			res, err := inner.Get(ctx, req)
-			for _, r := range res.GetResults() {
-				if v := r.GetVerdict(); v != nil {
-					v.Role, v.Roles, v.NamesRoles = "", nil, false
-				}
-			}
-			return res, err
-		}
-		c.network.Serve(m.peer.Name,
-			connect.NewUnaryHandlerSimple(tenantryv1connect.PeerServiceGetProcedure, get))
+		c.withOlderRules(m)
 	}
 }
 
@@ -162,7 +141,7 @@ func TestEachDecisionHasOneRecord(t *testing.T) {
 	for name, prepare := range map[string]func(*loggedCluster){
 		"owner":       (*loggedCluster).askTheOwner,
 		"forwarded":   func(*loggedCluster) {},
-		"older owner": (*loggedCluster).withoutRoles,
+		"older owner": (*loggedCluster).withOlderOwners,
 		"hedged": func(c *loggedCluster) {
 			c.all[1].Work(150 * time.Millisecond)
 			c.all[2].Work(150 * time.Millisecond)
@@ -235,7 +214,7 @@ func TestRecordsOfOptionsAndErrors(t *testing.T) {
 func TestOnlyTheLastTryHasARecord(t *testing.T) {
 	confirm := func(c *rpc.Config) {
 		c.Node = holdingNode{c.Node.(*rpctest.Node)}
-		c.ConfirmNo = func() bool { return true }
+		handlertest.ConfirmNo(c, func() bool { return true })
 	}
 	inLoggedCluster(t, confirm, func(c *loggedCluster) {
 		c.askTheOwner()
@@ -312,7 +291,7 @@ func TestReportOnlyStillRefuses(t *testing.T) {
 }
 
 func TestReportOnlyWaitsBriefly(t *testing.T) {
-	limit := func(c *rpc.Config) { c.TenantRate = slowly }
+	limit := func(c *rpc.Config) { c.Limits.TenantRate = slowly }
 	for name, prepare := range map[string]func(*loggedCluster){
 		"origin": (*loggedCluster).askTheOwner,
 		"owners": func(c *loggedCluster) {
@@ -322,7 +301,7 @@ func TestReportOnlyWaitsBriefly(t *testing.T) {
 	} {
 		inLoggedCluster(t, limit, func(c *loggedCluster) {
 			c.gateway.ReportOnly = true
-			c.all[0].node.Wait = func(ctx context.Context, _ rpctest.Entry) { <-ctx.Done() }
+			c.all[0].node.Wait = hang(c.T)
 			prepare(c)
 			for range 20 {
 				start := time.Now()
@@ -342,7 +321,7 @@ func TestReportOnlyWaitsBriefly(t *testing.T) {
 func TestStaleYesesAreCounted(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	inLoggedCluster(t, func(cfg *rpc.Config) {
-		if cfg.Name == "n1" {
+		if cfg.Process.Name == "n1" {
 			cfg.Registerer = reg
 		}
 	}, func(c *loggedCluster) {

@@ -12,6 +12,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
 )
@@ -110,9 +111,7 @@ func TestEachInputNeedsBothSides(t *testing.T) {
 		poor      = `{"availableCredits":10}`
 	)
 	options := func(_ string, c *rpc.Config) {
-		c.Decisions = func() rpc.DecisionOptions {
-			return rpc.DecisionOptions{Payer: rpc.PayerAccount, Plan: true, Unlimited: true}
-		}
+		c.Decisions = handlertest.Deciding(rpc.DecisionOptions{Payer: rpc.PayerAccount, Plan: true, Unlimited: true})
 	}
 	for _, test := range []struct{ name, kind, key, allows, refuses string }{
 		{"account", "user-status", "ann", team, otherTeam},

@@ -6,11 +6,12 @@ import (
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 )
 
 func TestOlderLibraryDecidesFromNoException(t *testing.T) {
 	inSession(t, func(c *rpc.Config) {
-		c.Decisions = func() rpc.DecisionOptions { return rpc.DecisionOptions{Exceptions: true} }
+		c.Decisions = handlertest.Deciding(rpc.DecisionOptions{Exceptions: true})
 	}, func(s *rawSession) {
 		expect := func(req *tenantryv1.SessionRequest, want tenantryv1.Freshness_State, isKept bool) {
 			s.Helper()

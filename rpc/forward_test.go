@@ -43,6 +43,9 @@ func (ms *members) seed() {
 	ms.set("role", "absent", cache.Answer{Absent: true, Age: time.Second, AsOf: time.Minute})
 	ms.set("user-status", "u1", fresh(`{"status":"active","roles":["admin","none"]}`))
 	ms.set("config", "c", origin)
+	for _, key := range []string{"none", "a\x00", strings.Repeat("x", 512), "ü/ä"} {
+		ms.set("user", key, cache.Answer{Absent: true, Source: cache.SourceOrigin})
+	}
 	for key, err := range failures() {
 		for _, m := range ms.all { // the origin fails for all nodes
 			m.node.Fail("acme", "user", key, err)
@@ -145,6 +148,8 @@ func TestForwardedRESTResponseEqualsOwners(t *testing.T) {
 		for _, path := range paths {
 			want, wantBody := ms.all[1].rest(t, path)
 			got, body := ms.all[0].rest(t, path)
+			want.Header.Del("Tenantry-Process") // of the node that was called
+			got.Header.Del("Tenantry-Process")
 			if got.StatusCode >= 400 {
 				want.Header.Del("Tenantry-Node") // either node may refuse
 				got.Header.Del("Tenantry-Node")
@@ -214,9 +219,9 @@ func TestForwardedFreshness(t *testing.T) {
 			t.Error(f)
 		}
 		_, err := ms.all[0].cache().Get(t.Context(), &tenantryv1.GetRequest{
-			Tenant: "acme", Kind: "role", Key: "none",
+			Tenant: "acme", Kind: "user", Key: "none",
 		})
-		e := wantCode(t, err, connect.CodeNotFound, `the origin has no role "none"`)
+		e := wantCode(t, err, connect.CodeNotFound, `the origin has no user "none"`)
 		absent, err := e.Details()[0].Value()
 		if f, ok := absent.(*tenantryv1.Freshness); !ok || err != nil || f.GetNode() != "n2" ||
 			f.GetState() != tenantryv1.Freshness_FRESH || f.GetAge().AsDuration() != 20*time.Millisecond {

@@ -1,8 +1,8 @@
 package rpc_test
 
 import (
+	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
@@ -28,7 +29,10 @@ func TestTokenIsValidOnEveryNode(t *testing.T) {
 		"unversioned": {unversioned, own, cache.ReadOptions{HasMaxAge: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, 3, func(t *testing.T, ms *members) {
+			var clock atomic.Int64
+			clock.Store(int64(time.Hour))
+			setClock := func(_ string, c *rpc.Config) { c.Node = clockedNode{c.Node, &clock} }
+			bubbleWith(t, 3, setClock, func(t *testing.T, ms *members) {
 				ms.set("role", "a", test.answer)
 				tokens := [][]byte{
 					ms.all[1].get(t, &tenantryv1.GetRequest{Kind: "role", Key: "a"}).GetFreshness().GetToken(),
@@ -50,10 +54,7 @@ func TestTokenIsValidOnEveryNode(t *testing.T) {
 					Tenant: "acme", Kind: "role", Key: "b", After: tokens[1],
 				})
 				wantCode(t, err, connect.CodeInvalidArgument, "after: is the token of another entry")
-				synctest.Wait()
-				for _, m := range ms.all[1:] {
-					m.node.Clock = time.Second // before the token's asOf
-				}
+				clock.Store(int64(time.Second)) // before the token's asOf
 				_, err = ms.all[0].cache().Get(t.Context(), &tenantryv1.GetRequest{
 					Tenant: "acme", Kind: "role", Key: "a", After: tokens[1],
 				})
@@ -62,6 +63,15 @@ func TestTokenIsValidOnEveryNode(t *testing.T) {
 		})
 	}
 }
+
+// clockedNode has a clock that a test can set.
+type clockedNode struct {
+	rpc.Node
+
+	clock *atomic.Int64
+}
+
+func (n clockedNode) Now() time.Duration { return time.Duration(n.clock.Load()) }
 
 func wantOptions(t *testing.T, how string, want cache.ReadOptions, reads []rpctest.Read) {
 	t.Helper()

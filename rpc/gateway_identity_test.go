@@ -16,7 +16,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
@@ -119,9 +119,7 @@ func TestGatewayTellsStrangersNothing(t *testing.T) {
 		Proxy: "caddy", TenantFrom: rpc.TenantSource{Wildcard: "org"}, MembershipInData: true,
 		EndUser: callers(t, map[string][]string{"ann": {"u"}, "eve": {"t"}, "old": {}, "lou": {}}),
 	}, func(c *rpc.Config) {
-		c.Decisions = func() rpc.DecisionOptions {
-			return rpc.DecisionOptions{Plan: true, Payer: rpc.PayerTenant}
-		}
+		c.Decisions = handlertest.Deciding(rpc.DecisionOptions{Plan: true, Payer: rpc.PayerTenant})
 	})
 	h.node.Set("t", "user-status", "old", fresh(`{"status":"removed","roles":[]}`))
 	h.node.Set("t", "credit-balance", "t", fresh(`{"availableCredits":1}`))
@@ -144,17 +142,18 @@ func TestStrangersCostLittle(t *testing.T) {
 			UserHeader: "X-User", Routes: routes,
 		}
 		var reads atomic.Int64 // for eve
-		node := &rpctest.Node{Clock: time.Hour, Wait: func(_ context.Context, e rpctest.Entry) {
+		node := rpctest.NewNode(t)
+		node.Wait = func(_ context.Context, e rpctest.Entry) {
 			if e.Key == "eve" {
 				reads.Add(1)
 				time.Sleep(100 * time.Millisecond)
 			}
-		}}
+		}
 		seedAuthorize(node)
-		handler := rpc.NewHandler(rpc.Config{
-			Node: node, Readiness: node, Authenticate: auth.Anonymous,
-			Gateway: func() *rpc.Gateway { return g }, TenantRate: func(string) (int, int) { return 1, 1 },
-		})
+		cfg := handlertest.Config(node, "n1")
+		cfg.Gateway = func() *rpc.Gateway { return g }
+		cfg.Limits.TenantRate = func(string) (int, int) { return 1, 1 }
+		handler := rpc.NewHandler(cfg)
 		expect := func(tenant, user, reasons string) {
 			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/v1/gateway/"+tenant, nil)
 			r.Header.Set("X-User", user)

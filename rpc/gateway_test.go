@@ -31,8 +31,9 @@ func serveGateway(t *testing.T, g rpc.Gateway, changes ...func(*rpc.Config)) *ha
 		t.Fatal(err)
 	}
 	h := serve(t, func(c *rpc.Config) {
-		c.Gateway, c.FoldTenant = func() *rpc.Gateway { return &g }, strings.ToLower
-		c.Authenticate, c.Secrets = callers(t, map[string][]string{"proxy": {"t"}}), []string{"peer"}
+		c.Gateway, c.Names.FoldTenant = func() *rpc.Gateway { return &g }, strings.ToLower
+		c.Authenticate = callers(t, map[string][]string{"proxy": {"t"}})
+		c.Cluster.Secret = "peer"
 		c.CORSOrigins = []string{"https://app.example.com"}
 		for _, change := range changes {
 			change(c)

@@ -26,6 +26,7 @@ import (
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
@@ -78,16 +79,6 @@ func TestCallsNeedAuthorization(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestUnimplementedMethods(t *testing.T) {
-	h := serve(t, nil)
-	_, err := tenantryv1connect.NewPeerServiceClient(h1(t), h.url).Peek(t.Context(),
-		&tenantryv1.PeekRequest{})
-	wantCode(t, err, connect.CodeUnauthenticated, "")
-	cluster := tenantryv1connect.NewClusterServiceClient(h1(t), h.url)
-	_, err = cluster.Drain(t.Context(), &tenantryv1.DrainRequest{})
-	wantCode(t, err, connect.CodeUnimplemented, "")
 }
 
 func TestPanicIsInternalError(t *testing.T) {
@@ -336,13 +327,16 @@ func TestConnectJSONShape(t *testing.T) {
 }
 
 func TestAdmin(t *testing.T) {
-	node := new(rpctest.Node)
+	node := rpctest.NewNode(t)
 	reg := prometheus.NewRegistry()
-	rpc.NewHandler(rpc.Config{Node: node, Readiness: node, Registerer: reg})
-	admin := httptest.NewServer(rpc.NewAdmin(rpc.AdminConfig{
-		Readiness: node, Faults: faults.New(), RPCAddress: "127.0.0.1:7070", Metrics: reg,
-		Authenticate: auth.Anonymous,
-	}))
+	services := handlertest.Config(node, "n1")
+	services.Registerer = reg
+	rpc.NewHandler(services)
+	cfg := handlertest.AdminConfig(node)
+	cfg.RPCAddress = "127.0.0.1:7070"
+	cfg.OperatorMetrics = reg
+	cfg.Recognize = refuse
+	admin := httptest.NewServer(rpc.NewAdmin(cfg))
 	defer admin.Close()
 	get := func(path string) (int, string) {
 		res, err := admin.Client().Get(admin.URL + path)
@@ -405,10 +399,12 @@ func TestAdminNeedsToken(t *testing.T) {
 	}
 	latest := faults.New()
 	latest.Failed(faults.Fault{Tenant: "a-customer"})
-	h := rpc.NewAdmin(rpc.AdminConfig{
-		Readiness: new(rpctest.Node), Faults: latest, Metrics: prometheus.NewRegistry(), Pprof: true,
-		Authenticate: authenticate, Recognize: authenticate,
-	})
+	cfg := handlertest.AdminConfig(rpctest.NewNode(t))
+	cfg.Faults = latest
+	cfg.Pprof = true
+	cfg.Authenticate = authenticate
+	cfg.Recognize = authenticate
+	h := rpc.NewAdmin(cfg)
 	for path, want := range map[string]map[string]int{
 		"/healthz": {"": 200, "reader": 200},
 		"/readyz":  {"": 200, "reader": 200, "admin": 200, "every": 200, "operator": 200},
@@ -437,17 +433,15 @@ func TestAdminNeedsToken(t *testing.T) {
 
 // TestAdminServesConsole gets the page, and calls services as the page does.
 func TestAdminServesConsole(t *testing.T) {
-	node := new(rpctest.Node)
+	node := rpctest.NewNode(t)
 	refused := ""
-	h := rpc.NewAdmin(rpc.AdminConfig{
-		Readiness: node, Faults: faults.New(), Metrics: prometheus.NewRegistry(),
-		Authenticate: auth.Anonymous,
-		Services: rpc.NewHandler(rpc.Config{
-			Node: node, Readiness: node, Authenticate: auth.Anonymous, Secrets: []string{"between nodes"},
-			CORSOrigins: []string{"*"},
-		}),
-		RefuseServices: func(*http.Request) string { return refused },
-	})
+	services := handlertest.Config(node, "n1")
+	services.Cluster.Secret = "between nodes"
+	services.CORSOrigins = []string{"*"}
+	cfg := handlertest.AdminConfig(node)
+	cfg.Services = rpc.NewHandler(services)
+	cfg.RefuseServices = func(*http.Request) string { return refused }
+	h := rpc.NewAdmin(cfg)
 	send := func(method, path string, header ...string) *httptest.ResponseRecorder {
 		req := httptest.NewRequest(method, path, strings.NewReader("{}"))
 		req.Header.Set("Content-Type", "application/json")

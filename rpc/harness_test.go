@@ -14,7 +14,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/rpc/server"
 )
@@ -22,7 +22,7 @@ import (
 // stopTimeout is how long a server that stops waits for calls that do not end by themselves.
 const stopTimeout = 10 * time.Second
 
-// harness is a real server on loopback with a fake node.
+// harness is a real server on loopback.
 type harness struct {
 	node     *rpctest.Node
 	url      string
@@ -34,14 +34,12 @@ type harness struct {
 func serve(t *testing.T, change func(*rpc.Config)) *harness {
 	t.Helper()
 	h := &harness{
-		node: &rpctest.Node{Clock: time.Hour}, registry: prometheus.NewRegistry(),
+		node: rpctest.NewNode(t), registry: prometheus.NewRegistry(),
 		log: new(strings.Builder),
 	}
-	cfg := rpc.Config{
-		Node: h.node, Readiness: h.node, Authenticate: auth.Anonymous, Name: "n1",
-		Epoch: func() uint64 { return 42 }, Registerer: h.registry,
-		Logger: slog.New(slog.NewTextHandler(h.log, nil)),
-	}
+	cfg := handlertest.Config(h.node, "n1")
+	cfg.Registerer = h.registry
+	cfg.Logger = slog.New(slog.NewTextHandler(h.log, nil))
 	if change != nil {
 		change(&cfg)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,14 +15,13 @@ import (
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/auth"
-	"github.com/tenantry/tenantry/shard"
 )
 
 // withHistory gives each node one more sample than the one before, and a fault of the tenant a and
 // of b.
 func withHistory(name string, c *rpc.Config) {
 	number := int(name[1] - '0')
-	c.History = func(limit int) *tenantryv1.GetHistoryResponse {
+	c.Process.History = func(limit int) *tenantryv1.GetHistoryResponse {
 		m := &tenantryv1.GetHistoryResponse{Faults: []*tenantryv1.Fault{
 			{Node: name, Tenant: "a", Text: "secret", Age: durationpb.New(time.Duration(number))},
 			{Node: name, Tenant: "b", Text: "secret", Age: durationpb.New(time.Duration(10 * number))},
@@ -34,7 +34,7 @@ func withHistory(name string, c *rpc.Config) {
 		}
 		return m
 	}
-	c.Describe = func() *tenantryv1.GetNodeResponse { return &tenantryv1.GetNodeResponse{Node: name} }
+	c.Process.Describe = func() *tenantryv1.GetNodeResponse { return &tenantryv1.GetNodeResponse{Node: name} }
 	c.Authenticate = func(_ context.Context, h http.Header) (*auth.Caller, error) {
 		if h.Get("Authorization") != "" {
 			return &auth.Caller{Name: "reader", Tenants: patterns("a"), Scope: auth.ScopeRead}, nil
@@ -105,9 +105,10 @@ func TestListTenantsInOtherOrder(t *testing.T) {
 			tenant, node string
 			bytes        int64
 		}{{"a", "n1", 5}, {"a", "n2", 6}, {"b", "n2", 9}, {"b", "n3", 1}, {"c", "n3", 7}} {
-			ms.named(row.node).node.Activate(shard.Description{Summary: shard.Summary{
-				Name: row.tenant, State: shard.Live, Bytes: row.bytes,
-			}})
+			node := ms.named(row.node).node
+			node.Set(row.tenant, "role", "r", fresh(strings.Repeat("1", 1000*int(row.bytes))))
+			node.Activate(row.tenant)
+			time.Sleep(time.Second)
 		}
 		list := func(size uint32) (rows []holding) {
 			res, err := ms.all[0].cluster().ListTenants(t.Context(), &tenantryv1.ListTenantsRequest{

@@ -10,7 +10,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
@@ -19,25 +19,22 @@ import (
 // The reload comes after the decision has found its copies, and before it reads the first one.
 func TestReloadInTheMiddleOfADecisionFromCopies(t *testing.T) {
 	inRoll(t, []preset{plainKinds, plainKinds}, func(r *roll) {
-		n := &definedNode{Node: new(rpctest.Node)}
+		n := &definedNode{Node: rpctest.NewNode(r.T)}
 		n.SetView(rpctest.View{Others: []shard.Peer{r.all[1].peer}})
 		n.load(plainKinds)
-		others := peers.New(peers.Config{
-			Secret: clusterSecret, Transport: &r.network, Epoch: func() uint64 { return 1 },
-		})
+		others := peers.New(handlertest.PeersConfig("front", &r.network))
 		runPeers(r.T, others)
 		var reloads atomic.Bool
-		h := rpc.NewHandler(rpc.Config{
-			Node: n, Readiness: n, Authenticate: auth.Anonymous, Peers: others, Name: "front",
-			Decisions: func() rpc.DecisionOptions { return *n.options.Load() },
-			HotBytes:  func() int64 { return 1 << 20 },
-			FoldKey: func(kind, key string) string {
-				if kind == "role" && reloads.Swap(false) {
-					n.load(withExcept)
-				}
-				return key
-			},
-		})
+		cfg := handlertest.Config(n.Node, "front")
+		cfg.Cluster.Peers = others
+		cfg.Decisions = n.settings
+		cfg.Names.FoldKey = func(kind, key string) string {
+			if kind == "role" && reloads.Swap(false) {
+				n.load(withExcept)
+			}
+			return key
+		}
+		h := rpc.NewHandler(cfg)
 		r.network.Serve("front", h)
 		ctx, stop := context.WithCancel(r.Context())
 		defer synctest.Wait()

@@ -28,7 +28,7 @@ func TestGetTenantAsksOwners(t *testing.T) {
 		for i, m := range ms.all[1:] {
 			d := fullDescription()
 			d.Events = uint64(i)
-			m.node.Activate(d)
+			m.node.SetDescription(d)
 		}
 		get := func(m *member) *tenantryv1.GetTenantResponse {
 			t.Helper()
@@ -75,7 +75,7 @@ func TestGetTenantAddsUpOwners(t *testing.T) {
 				Tenant: "acme", Reason: "timeout", Text: "secret", Failures: i + 1,
 				Last: time.Now().Add(-time.Duration(i) * time.Second),
 			}}
-			m.node.Activate(d)
+			m.node.SetDescription(d)
 		}
 		ask := func(node string) (*tenantryv1.GetTenantResponse, error) {
 			return ms.all[0].cluster().GetTenant(t.Context(),
@@ -147,7 +147,7 @@ func TestChangesReachAllNodes(t *testing.T) {
 			bubble(t, 4, func(t *testing.T, ms *members) {
 				activate := func() {
 					for _, m := range ms.all[1:3] {
-						m.node.Activate(fullDescription())
+						m.node.SetDescription(fullDescription())
 					}
 				}
 				acted := func() (nodes []string) {
@@ -229,7 +229,7 @@ func TestMembersTellReleaseAndTroubles(t *testing.T) {
 	}
 	configure := func(name string, c *rpc.Config) {
 		c.Members = func() []rpc.Member { return all }
-		c.Release = "release of " + name
+		c.Process.Release = "release of " + name
 	}
 	bubbleWith(t, 3, configure, func(t *testing.T, ms *members) {
 		ms.all[0].node.SetReadiness(nil, []string{"slow"})
@@ -267,7 +267,7 @@ func TestListMembersOfCluster(t *testing.T) {
 		func(t *testing.T, ms *members) {
 			for i, m := range ms.all {
 				for j := range i + 1 {
-					m.node.Activate(shard.Description{Summary: shard.Summary{Name: fmt.Sprintf("t%d", j)}})
+					m.node.Activate(fmt.Sprintf("t%d", j))
 				}
 			}
 			list := func() map[string]uint64 {
@@ -347,7 +347,7 @@ func TestGetRing(t *testing.T) {
 		}
 		for _, p := range peers {
 			want.Ring.Members = append(want.Ring.Members, &tenantryv1.RingMember{
-				Name: p.Name, Zone: "z", RpcAddress: p.Name + ":7070",
+				Name: p.Name, Zone: "z", RpcAddress: p.Name + ":7070", ProcessId: new(p.ProcessID),
 			})
 		}
 		if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {

@@ -9,6 +9,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
@@ -26,10 +27,8 @@ func (n peekingNode) RowsUnchanged(_ context.Context, _ string, kinds []string) 
 func servePeeking(t *testing.T, isUnchanged func(kinds []string) bool) *harness {
 	h := serve(t, func(c *rpc.Config) {
 		c.Node = peekingNode{holdingNode{c.Node}, isUnchanged}
-		c.ConfirmNo = func() bool { return true }
-		c.Decisions = func() rpc.DecisionOptions {
-			return rpc.DecisionOptions{Plan: true, FreeUnpriced: true}
-		}
+		c.Decisions = handlertest.Deciding(rpc.DecisionOptions{Plan: true, FreeUnpriced: true})
+		handlertest.ConfirmNo(c, func() bool { return true })
 	})
 	seedAuthorize(h.node)
 	h.node.Set("t", "plan", "t", fresh(`{"permissions":["crm.leads.*","crm.write"]}`))

@@ -15,6 +15,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
@@ -102,36 +103,33 @@ func callOtherServices(ctx context.Context, hc *http.Client, url string,
 
 func TestPeerServiceRefusesClients(t *testing.T) {
 	for name, test := range map[string]struct {
-		secrets []string
-		sent    headers
+		secret string
+		sent   headers
 	}{
-		"no header":    {[]string{clusterSecret}, nil},
-		"empty secret": {[]string{clusterSecret}, headers{peers.SecretHeader: ""}},
-		"wrong secret": {[]string{clusterSecret}, headers{
+		"no header":    {clusterSecret, nil},
+		"empty secret": {clusterSecret, headers{peers.SecretHeader: ""}},
+		"wrong secret": {clusterSecret, headers{
 			peers.SecretHeader: clusterSecret + "x",
 		}},
 		"beginning of the secret": {
-			[]string{clusterSecret}, headers{peers.SecretHeader: clusterSecret[:5]},
+			clusterSecret, headers{peers.SecretHeader: clusterSecret[:5]},
 		},
 		"secret in capitals": {
-			[]string{clusterSecret}, headers{peers.SecretHeader: strings.ToUpper(clusterSecret)},
+			clusterSecret, headers{peers.SecretHeader: strings.ToUpper(clusterSecret)},
 		},
-		"only the name of a node": {[]string{clusterSecret}, headers{peers.NodeHeader: "n2"}},
-		"secret as a bearer token": {[]string{clusterSecret}, headers{
+		"only the name of a node": {clusterSecret, headers{peers.NodeHeader: "n2"}},
+		"secret as a bearer token": {clusterSecret, headers{
 			"Authorization": "Bearer " + clusterSecret,
 		}},
-		"node without secrets": {nil, headers{peers.SecretHeader: clusterSecret}},
-		"node without secrets, empty header": {nil, headers{
-			peers.SecretHeader: "", peers.NodeHeader: "n2",
-		}},
-		"node with an empty secret, empty header": {[]string{""}, headers{
+		"node without a secret": {"", headers{peers.SecretHeader: clusterSecret}},
+		"node without a secret, empty header": {"", headers{
 			peers.SecretHeader: "", peers.NodeHeader: "n2",
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			log := new(logBuffer)
 			h := serve(t, func(c *rpc.Config) {
-				c.Secrets = test.secrets
+				c.Cluster.Secret = test.secret
 				c.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 			})
 			for _, w := range protocols() {
@@ -177,20 +175,17 @@ func (s headers) list() (pairs []string) {
 
 func TestSecretAuthenticatesNodes(t *testing.T) {
 	h := serve(t, func(c *rpc.Config) {
-		c.Authenticate, c.Secrets = refuse, []string{"", "other", clusterSecret}
+		c.Authenticate = refuse
 	})
 	h.node.Set("t", "user", "u", fresh("{}"))
+	h.node.Activate("t") // for the export
 	sent := headers{peers.SecretHeader: clusterSecret, peers.NodeHeader: "n2"}
 	for _, w := range protocols() {
 		hc, options := w.http(t), slices.Concat(w.options,
 			[]connect.ClientOption{connect.WithInterceptors(sent)})
 		c := tenantryv1connect.NewPeerServiceClient(hc, h.url, options...)
 		for method, err := range callPeerService(t.Context(), c) {
-			want := connect.Code(0)
-			if method == "Export" {
-				want = connect.CodeFailedPrecondition // it holds no tenant
-			}
-			if got, ok := errors.AsType[*connect.Error](err); ok != (want != 0) || ok && got.Code() != want {
+			if err != nil {
 				t.Errorf("%s: %s: %v", w.name, method, err)
 			}
 		}
@@ -221,8 +216,8 @@ func TestSecretAuthenticatesNodes(t *testing.T) {
 
 // A wrong secret is refused even with valid credentials of a client.
 func TestWrongSecretIsRefused(t *testing.T) {
-	for _, secrets := range [][]string{nil, {""}, {clusterSecret}} {
-		h := serve(t, func(c *rpc.Config) { c.Secrets = secrets })
+	for _, secret := range []string{"", clusterSecret} {
+		h := serve(t, func(c *rpc.Config) { c.Cluster.Secret = secret })
 		sent := headers{peers.SecretHeader: "wrong", "Authorization": "Bearer valid"}
 		for _, w := range protocols() {
 			options := slices.Concat(w.options,
@@ -298,12 +293,11 @@ func TestNodesWithDifferentSecrets(t *testing.T) {
 	const otherSecret = "the-secret-of-another-cluster"
 	bubbleWith(t, 2, func(name string, c *rpc.Config) {
 		if name == "n2" {
-			c.Secrets = []string{otherSecret}
+			c.Cluster.Secret = otherSecret
 		}
 	}, func(t *testing.T, ms *members) {
 		ms.all[0].node.Set("acme", "user", "u", fresh("here"))
 		ms.all[1].node.Set("acme", "user", "u", fresh("there"))
-		ms.all[0].node.Activate(shard.Description{Summary: shard.Summary{Name: "acme"}})
 		for range 3 {
 			if res := ms.all[0].get(t, &tenantryv1.GetRequest{
 				Kind: "user", Key: "u",
@@ -311,6 +305,7 @@ func TestNodesWithDifferentSecrets(t *testing.T) {
 				t.Error(res)
 			}
 		}
+		ms.all[0].node.Activate("acme")
 		c := tenantryv1connect.NewClusterServiceClient(ms.all[0].http, ms.all[0].url)
 		_, err := c.DropTenant(t.Context(), &tenantryv1.DropTenantRequest{Tenant: "acme"})
 		e := wantCode(t, err, connect.CodeUnavailable, "node n2")
@@ -335,16 +330,13 @@ func TestNodesWithDifferentSecrets(t *testing.T) {
 func TestForwardingOverRealConnections(t *testing.T) {
 	var owners []*harness
 	for _, name := range []string{"n2", "n3"} {
-		h := serve(t, func(c *rpc.Config) { c.Name, c.Secrets = name, []string{clusterSecret} })
+		h := serve(t, func(c *rpc.Config) { c.Process.Name = name })
 		h.node.Set("acme", "user", "u", fresh(name))
 		owners = append(owners, h)
 	}
-	p := peers.New(peers.Config{
-		Self: "n1", Epoch: func() uint64 { return 1 }, Secret: clusterSecret,
-		Logger: slog.New(slog.DiscardHandler),
-	})
+	p := peers.New(handlertest.PeersConfig("n1", nil))
 	runPeers(t, p)
-	h := serve(t, func(c *rpc.Config) { c.Peers = p })
+	h := serve(t, func(c *rpc.Config) { c.Cluster.Peers = p })
 	v := rpctest.View{}
 	for i, name := range []string{"n2", "n3"} {
 		v.Others = append(v.Others, shard.Peer{ID: name, Name: name, URL: owners[i].url})

@@ -4,13 +4,18 @@ import (
 	"context"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/shard"
 )
 
+// listLeader reads lists for other owners.
+type listLeader interface {
+	AwaitLists(ctx context.Context, tenant shard.Activity,
+		needs []shard.ListNeed) (shard.ListReply, error)
+}
+
 // listPeerService implements ListPeerService.
-type listPeerService struct{ leader dispatch.ListLeader }
+type listPeerService struct{ leader listLeader }
 
 // AwaitLists reads lists for another owner.
 func (s listPeerService) AwaitLists(ctx context.Context,

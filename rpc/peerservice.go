@@ -10,7 +10,6 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
@@ -48,8 +47,6 @@ type peerNode interface {
 
 // peerService serves other nodes, and nobody else. It never forwards (C8).
 type peerService struct {
-	tenantryv1connect.UnimplementedPeerServiceHandler
-
 	node       peerNode
 	name       string
 	epoch      func() uint64
@@ -100,7 +97,7 @@ type peerBatch struct {
 // returns false.
 func admitDefinition(own definition.Set, read *tenantryv1.PeerRead, p *tenantryv1.PeerResult) bool {
 	hash := own.Read(read)
-	conflicts := hash.Conflicts(definition.Hash(read.GetDefinitionHash()))
+	conflicts := !hash.Serves(read.GetDefinitionHash())
 	if conflicts {
 		p.Reset()
 	}
@@ -116,7 +113,6 @@ func (b *peerBatch) read(ctx context.Context, i int) {
 		return
 	}
 	p.Result = &b.items[i]
-	p.ForDecision = read.GetForDecision()
 	if read.GetTraceparent() != "" {
 		var span trace.Span
 		ctx, span = request.StartPeerRead(ctx, b.tracer, read)
@@ -156,7 +152,7 @@ func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead
 		}
 		p.Verdict = &tenantryv1.PeerVerdict{
 			Reasons: d.Reasons, CreditCost: d.Cost, AvailableCredits: d.Available,
-			Role: d.Role, Roles: d.Roles, NamesRoles: true,
+			Role: d.Role, Roles: d.Roles,
 		}
 	}
 	return true
@@ -220,6 +216,7 @@ func (b *peerBatch) finish() []*tenantryv1.PeerResult {
 	hasReloaded := !definitions.Equal(b.definitions)
 	for i := range b.peerResults {
 		results[i] = &b.peerResults[i]
+		markForPrevious(results[i], b.request.GetReads()[i])
 		if hasReloaded && results[i].Result != nil { // the read may have used the new definition
 			admitDefinition(definitions, b.request.GetReads()[i], results[i])
 		}
@@ -240,6 +237,16 @@ func (b *peerBatch) finish() []*tenantryv1.PeerResult {
 	return results
 }
 
+// markForPrevious writes the fields that only release 0.8.0 reads. It takes a missing one for the
+// sign of an older node. They can go with the next release. So can the rules of a FollowResponse,
+// and flagShowsID of the gossip.
+func markForPrevious(result *tenantryv1.PeerResult, read *tenantryv1.PeerRead) {
+	result.ForDecision = read.GetForDecision()
+	if result.Verdict != nil {
+		result.Verdict.NamesRoles = true
+	}
+}
+
 // Keys lists the items of a kind for another node.
 func (s *peerService) Keys(ctx context.Context,
 	req *tenantryv1.KeysRequest) (*tenantryv1.KeysResponse, error) {
@@ -249,7 +256,7 @@ func (s *peerService) Keys(ctx context.Context,
 	}
 	conflicts := func() bool {
 		own := s.dispatcher.Definitions().Kind(k.Kind)
-		return own.Conflicts(definition.Hash(req.GetDefinitionHash()))
+		return !own.Serves(req.GetDefinitionHash())
 	}
 	if conflicts() {
 		return nil, shard.ErrNotHeld

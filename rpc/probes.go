@@ -42,7 +42,7 @@ type telemetry struct {
 }
 
 func newTelemetry(cfg AdminConfig) *telemetry {
-	cfg.RefuseServices = nil // this port has all data anyway
+	cfg.RefuseServices = func(*http.Request) string { return "" } // this port has all data anyway
 	return &telemetry{
 		recognize: cfg.Recognize, metrics: cfg.serveMetrics(maxScrapes), readyz: cfg.serveReadyz(),
 	}

@@ -6,12 +6,15 @@ import (
 	"testing"
 
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
 func TestProbesOnTheRPCPort(t *testing.T) {
-	node := new(rpctest.Node)
-	h := rpc.NewHandler(rpc.Config{Node: node, Readiness: node}) // refuses every caller
+	node := rpctest.NewNode(t)
+	cfg := handlertest.Config(node, "n1")
+	cfg.Authenticate = refuse
+	h := rpc.NewHandler(cfg)
 	for _, tt := range []struct {
 		path    string
 		reasons []string

@@ -24,6 +24,7 @@ import (
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/resp"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/rpc/server"
@@ -172,15 +173,19 @@ type site struct {
 
 func newSite(t *testing.T) *site {
 	s := &site{T: t, registry: prometheus.NewRegistry(), redisPort: newPipePort()}
-	node, port := siteNode{}, newPipePort()
+	node, port := rpctest.NewNode(t), newPipePort()
 	routes, _ := rpc.NewRoutes([]rpc.Route{{Pattern: "/", Operation: "op"}})
 	gateway := rpc.Gateway{Proxy: "envoy", TenantHeader: "Org", UserHeader: "User", Routes: routes}
-	h := rpc.NewHandler(rpc.Config{
-		Node: node, Registerer: s.registry, Authenticate: s.authenticate,
-		Gateway:       func() *rpc.Gateway { return &gateway },
-		TenantRate:    func(tenant string) (int, int) { return map[string]int{"greedy": 1}[tenant], 1 },
-		TenantRefused: func(string) { s.refusals.Add(1) },
-	})
+	cfg := handlertest.Config(node, "n1")
+	cfg.Node = siteNode{node}
+	cfg.Registerer = s.registry
+	cfg.Authenticate = s.authenticate
+	cfg.Gateway = func() *rpc.Gateway { return &gateway }
+	cfg.Limits.TenantRate = func(tenant string) (int, int) {
+		return map[string]int{"greedy": 1}[tenant], 1
+	}
+	cfg.Limits.TenantRefused = func(string) { s.refusals.Add(1) }
+	h := rpc.NewHandler(cfg)
 	s.transport = &http.Transport{
 		Protocols:   new(http.Protocols),
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return port.dial() },
@@ -399,7 +404,11 @@ func (s *site) command(text string) string {
 }
 
 // siteNode has every entry. The origin fails for the tenant "down", and is slow for "slow".
-type siteNode struct{ rpctest.Alone }
+type siteNode struct{ *rpctest.Node }
+
+func (siteNode) ReadCached(_, _, _ string, _ cache.ReadOptions) (cache.Answer, bool, error) {
+	return cache.Answer{}, false, nil
+}
 
 func (siteNode) Read(ctx context.Context, tenant, _, _ string,
 	_ cache.ReadOptions) (cache.Answer, error) {

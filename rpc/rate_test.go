@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -24,11 +23,9 @@ func slowly(string) (perSecond, burst int) { return 1, 10 }
 func TestTenantRate(t *testing.T) {
 	var refused []string
 	// The tenant regains a request each second. So each refusal below lacks about 100 of them.
-	var burst atomic.Int32
-	burst.Store(100)
 	h := serve(t, func(c *rpc.Config) {
-		c.TenantRate = func(string) (int, int) { return 1, int(burst.Load()) }
-		c.TenantRefused = func(tenant string) { refused = append(refused, tenant) }
+		c.Limits.TenantRate = func(string) (int, int) { return 1, 100 }
+		c.Limits.TenantRefused = func(tenant string) { refused = append(refused, tenant) }
 	})
 	for _, tenant := range []string{"greedy", "innocent"} {
 		h.node.Set(tenant, "user", "u", fresh("{}"))
@@ -68,11 +65,15 @@ func TestTenantRate(t *testing.T) {
 			t.Errorf("%s: got %d %s", path, res.StatusCode, body)
 		}
 	}
-	burst.Store(1)
+	large := &tenantryv1.BatchGetRequest{Tenant: "indebted", Items: slices.Repeat(items, 10)}
+	if _, err := tenantryv1connect.NewCacheServiceClient(h1(t), h.url).BatchGet(t.Context(),
+		large); err != nil {
+		t.Fatal(err)
+	}
 	for _, path := range []string{
-		"/v1/tenants/greedy/entries/user/u", "/api/users/u", "/api/credits/check/op",
+		"/v1/tenants/indebted/entries/user/u", "/api/users/u", "/api/credits/check/op",
 	} {
-		res, body := h.get(t, path, "X-Tenant-Id", "greedy")
+		res, body := h.get(t, path, "X-Tenant-Id", "indebted")
 		if res.StatusCode != http.StatusTooManyRequests || res.Header.Get("Retry-After") == "" ||
 			!strings.Contains(body, `"reason":"tenant_rate"`) {
 			t.Errorf("%s: got %d %v %s", path, res.StatusCode, res.Header, body)
@@ -87,7 +88,7 @@ func TestTenantRate(t *testing.T) {
 // A caller without access to a tenant does not use up its requests.
 func TestForeignCallsDoNotCount(t *testing.T) {
 	h := serve(t, func(c *rpc.Config) {
-		c.TenantRate = slowly
+		c.Limits.TenantRate = slowly
 		c.Authenticate = func(_ context.Context, h http.Header) (*auth.Caller, error) {
 			tenants, err := auth.ParseTenants([]string{h.Get("Authorization")})
 			return &auth.Caller{Name: "x", Scope: auth.ScopeRead, Tenants: tenants}, err
@@ -110,7 +111,7 @@ func TestForwardedCallsCountOnce(t *testing.T) {
 	var mu sync.Mutex
 	counted := make(map[string]int)
 	bubbleWith(t, 3, func(name string, c *rpc.Config) {
-		c.TenantRate = func(string) (int, int) {
+		c.Limits.TenantRate = func(string) (int, int) {
 			mu.Lock()
 			defer mu.Unlock()
 			counted[name]++

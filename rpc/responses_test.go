@@ -28,8 +28,8 @@ func TestUnreadResponses(t *testing.T) {
 	const limit, size = 64 << 20, 8 << 20
 	refused := make(chan string, 100)
 	h := serve(t, func(c *rpc.Config) {
-		c.ResponseBytes = func() int64 { return limit }
-		c.ResponseRefused = func(tenant string) { refused <- tenant }
+		c.Limits.ResponseBytes = func() int64 { return limit }
+		c.Limits.ResponseRefused = func(tenant string) { refused <- tenant }
 	})
 	for _, tenant := range []string{"flood", "other"} {
 		h.node.Set(tenant, "user", "u", fresh(`"`+strings.Repeat("x", size)+`"`))
@@ -133,7 +133,7 @@ func TestBatchRepeatsLargeValue(t *testing.T) {
 
 // A batch that can never fit says so, also if it only repeats one value.
 func TestBatchBeyondTheBudget(t *testing.T) {
-	h := serve(t, func(c *rpc.Config) { c.ResponseBytes = func() int64 { return 4 << 20 } })
+	h := serve(t, func(c *rpc.Config) { c.Limits.ResponseBytes = func() int64 { return 4 << 20 } })
 	c := tenantryv1connect.NewCacheServiceClient(h1(t), h.url)
 	for _, size := range []int{3000, 30_000} {
 		h.node.Set("t", "user", "u", fresh(strings.Repeat("1", size)))
@@ -160,7 +160,7 @@ func TestBatchesShareTheBudget(t *testing.T) {
 func shareBudget(t *testing.T, items, size int) {
 	const clients = 8
 	h := newMembers(t, 2, func(_ string, c *rpc.Config) {
-		c.ResponseBytes = func() int64 { return 1 << 20 }
+		c.Limits.ResponseBytes = func() int64 { return 1 << 20 }
 	}).all[1]
 	var begun atomic.Int64
 	all := make(chan struct{})

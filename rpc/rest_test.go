@@ -63,7 +63,6 @@ func TestRESTResponses(t *testing.T) {
 		{"/api/authorize/crm.leads.create", 400, `{"error":"userId: missing"}`},
 		{"/api/authorize/crm.leads.create?userId=", 400, `{"error":"userId: empty"}`},
 		{"/api/authorize/?userId=u1", 400, `{"error":"operation: missing"}`},
-		{"/api/history/x", 501, `{"error":"/api/history/{path...} is not served by this node"}`},
 		{"/api/credits/check/crm.leads.create", 200,
 			`{"operation":"crm.leads.create","creditCost":3.10,"canAfford":true}`},
 		{"/api/credits/check/crm.leads.create?userId=u1", 200,

@@ -9,7 +9,7 @@ import (
 
 // Rules applies the rules of decisions without a node, for a tool that tries a configuration.
 type Rules struct {
-	// ActiveStatuses and Options are the results of [Config.ActiveStatuses] and [Config.Decisions].
+	// ActiveStatuses and Options are as in [Config.Decisions].
 	ActiveStatuses []string
 	Options        DecisionOptions
 }

@@ -15,6 +15,7 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/rpctest"
@@ -29,20 +30,20 @@ func (r *reloadedSpelling) get() peers.Spelling  { return *r.Load() }
 
 func TestNodesWithAnotherSpelling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node, network := &rpctest.Node{Live: true}, new(rpctest.Network)
+		node, network := rpctest.NewNode(t), new(rpctest.Network)
 		node.Set("t", "role", "a", lasting("1"))
 		node.Set("t", "user", "a", lasting("1"))
-		network.Serve("n1", rpc.NewHandler(rpc.Config{
-			Node: node, Readiness: node, Name: "n1", Secrets: []string{"secret"},
-			Spelling: func() peers.Spelling {
-				return peers.NewSpelling("lower", map[string]string{"user": "lower", "role": "upper"})
-			},
-		}))
+		cfg := handlertest.Config(node, "n1")
+		cfg.Cluster.Secret = "secret"
+		cfg.Names.Spelling = func() peers.Spelling {
+			return peers.NewSpelling("lower", map[string]string{"user": "lower", "role": "upper"})
+		}
+		network.Serve("n1", rpc.NewHandler(cfg))
 		var spelling reloadedSpelling
-		caller := peers.New(peers.Config{
-			Self: "n2", Epoch: func() uint64 { return 0 }, Secret: "secret", Transport: network,
-			Spelling: spelling.get,
-		})
+		calls := handlertest.PeersConfig("n2", network)
+		calls.Secret = "secret"
+		calls.Spelling = spelling.get
+		caller := peers.New(calls)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _ = caller.Run(ctx) }()
@@ -52,7 +53,6 @@ func TestNodesWithAnotherSpelling(t *testing.T) {
 			refused  string
 		}{
 			{"lower role=upper user=lower", ""},
-			{"", ""},
 			{"exact role=upper user=lower", "role user question keys peek lists watch follow"},
 			{"upper role=upper user=lower", "role user question keys peek lists watch follow"},
 			{"lower user=lower", "role question keys watch follow"},
@@ -117,7 +117,7 @@ func refusedCalls(ctx context.Context, caller *peers.Peers, network http.RoundTr
 func TestNewSpellingDropsCopies(t *testing.T) {
 	var spelling reloadedSpelling
 	spelling.set("exact")
-	inSession(t, func(c *rpc.Config) { c.Spelling = spelling.get }, func(s *rawSession) {
+	inSession(t, func(c *rpc.Config) { c.Names.Spelling = spelling.get }, func(s *rawSession) {
 		s.read("t", "a")
 		s.want("1 for 1m0s")
 		spelling.set("exact role=lower")

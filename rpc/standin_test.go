@@ -130,7 +130,7 @@ func TestStandInWaitsBrieflyForTheOtherOwner(t *testing.T) {
 // A batch of decisions reads the status, and then the role.
 func TestThirdNodeWaitsOnceForTheOrigin(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, ms *members) {
-		ms.all[0].node.Wait = func(ctx context.Context, _ rpctest.Entry) { <-ctx.Done() }
+		ms.all[0].node.Wait = hang(t)
 		ms.all[1].know("grace")
 		ms.all[2].know("grace")
 		began := time.Now()

@@ -29,7 +29,7 @@ type holding struct{ tenant, node string }
 func (h holding) String() string { return h.tenant + " on " + h.node }
 
 func (ms *members) hold(h holding) {
-	ms.named(h.node).node.Activate(shard.Description{Summary: shard.Summary{
+	ms.named(h.node).node.SetDescription(shard.Description{Summary: shard.Summary{
 		Name: h.tenant, State: shard.Live,
 	}})
 }

@@ -110,7 +110,7 @@ func TestWatchAsServerSentEvents(t *testing.T) {
 	if res.Header.Get("Content-Type") != "text/event-stream" {
 		t.Errorf("%v %s", res.Header, body)
 	}
-	const id = "id: AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA\n"
+	const id = "id: POSITION\n"
 	const change = "event: change\n" + id + `data: {"kind":"role","key":"x","effect":`
 	want := "event: proof\n" + id + `data: {"age":"0.200s","elapsed":"0s"}` + "\n\n" +
 		change + `"set","value":{"a":1},"freshness":"fresh","version":7}` + "\n\n" +
@@ -120,6 +120,7 @@ func TestWatchAsServerSentEvents(t *testing.T) {
 		change + `"invalidated","freshness":"stale"}` + "\n\n" + ":\n\n" +
 		"event: reset\n" + id + `data: {"cause":"overflow"}` + "\n\n"
 	body = regexp.MustCompile(`"elapsed":"[0-9.]+s"`).ReplaceAllString(body, `"elapsed":"0s"`)
+	body = regexp.MustCompile(`id: AQ[\w-]{32}\n`).ReplaceAllString(body, id)
 	if diff := cmp.Diff(want, body); diff != "" {
 		t.Error(diff)
 	}

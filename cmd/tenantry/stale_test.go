@@ -8,12 +8,12 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
 func TestCommandsFailForAStaleYes(t *testing.T) {
-	n := &rpctest.Node{Clock: time.Hour}
+	n := rpctest.NewNode(t)
 	for _, entry := range [][3]string{
 		{"user-status", "ann", `{"status":"active","roles":["rep"]}`},
 		{"role", "rep", `{"permissions":["*"]}`},
@@ -23,7 +23,7 @@ func TestCommandsFailForAStaleYes(t *testing.T) {
 		n.Set("t", entry[0], entry[1],
 			cache.Answer{Value: []byte(entry[2]), State: cache.Stale, Age: 8 * time.Second})
 	}
-	server := httptest.NewServer(rpc.NewHandler(rpc.Config{Node: n, Authenticate: auth.Anonymous}))
+	server := httptest.NewServer(rpc.NewHandler(handlertest.Config(n, "n1")))
 	defer server.Close()
 	for _, command := range []string{"authorize t op", "authorize t op op", "check t op"} {
 		args := append(strings.Fields(command), "--user", "ann", "--server", server.URL)

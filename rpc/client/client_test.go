@@ -14,23 +14,24 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/client"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
 )
 
 // startNode starts a node with a few entries.
 func startNode() (node *rpctest.Node, url string, stop func()) {
-	node = &rpctest.Node{Clock: time.Hour}
+	node, stopNode := rpctest.StartNode()
 	node.Set("acme", "credit-config", "crm.leads.create", cache.Answer{
 		Value: []byte(`{"cost":3.10}`), AsOf: 5,
 	})
 	node.Set("acme", "credit-balance", "ann", cache.Answer{Value: []byte(`{"availableCredits":12}`)})
-	s := httptest.NewServer(rpc.NewHandler(rpc.Config{
-		Node: node, Readiness: node, Authenticate: auth.Anonymous, Name: "n1",
-	}))
-	return node, s.URL, s.Close
+	s := httptest.NewServer(rpc.NewHandler(handlertest.Config(node, "n1")))
+	return node, s.URL, func() {
+		s.Close()
+		stopNode()
+	}
 }
 
 // connect returns a client of the node at a URL.

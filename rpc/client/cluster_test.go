@@ -14,7 +14,7 @@ func TestClusterMethods(t *testing.T) {
 	node, url, stop := startNode()
 	defer stop()
 	for i := range 1200 {
-		node.Activate(shard.Description{Summary: shard.Summary{
+		node.SetDescription(shard.Description{Summary: shard.Summary{
 			Name: fmt.Sprintf("t%04d", i), State: shard.Live,
 		}, Events: 7})
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/client"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 )
 
@@ -18,7 +19,7 @@ import (
 func withOldNo(t *testing.T, item client.Item, test func(*cluster, *client.Client)) {
 	t.Helper()
 	var confirms atomic.Bool
-	inCluster(t, 1, func(c *rpc.Config) { c.ConfirmNo = confirms.Load }, func(c *cluster) {
+	inCluster(t, 1, func(c *rpc.Config) { handlertest.ConfirmNo(c, confirms.Load) }, func(c *cluster) {
 		lib := c.client(client.Config{NearCache: everyTenant})
 		c.publish(item.Kind, item.Key, fresh(""))
 		c.authorize(lib, false, false)
@@ -82,7 +83,7 @@ func TestFirstNoStands(t *testing.T) {
 }
 
 func TestBatchWithAYesStaysLocal(t *testing.T) {
-	confirms := func(c *rpc.Config) { c.ConfirmNo = func() bool { return true } }
+	confirms := func(c *rpc.Config) { handlertest.ConfirmNo(c, func() bool { return true }) }
 	inCluster(t, 1, confirms, func(c *cluster) {
 		lib := c.client(client.Config{NearCache: everyTenant})
 		all, err := lib.PermitsMany(c.Context(), "acme", []string{"leads.create", "deals.create"}, "ann")

@@ -31,8 +31,7 @@ type outcome = decisiontest.Outcome
 func TestDecisionCases(t *testing.T) {
 	for _, test := range decisiontest.Cases(t, "../internal/decision/testdata/cases.json") {
 		inCluster(t, 1, func(c *rpc.Config) {
-			c.ActiveStatuses = func() []string { return test.Settings.Active }
-			c.Decisions = func() rpc.DecisionOptions { return test.Settings.Options }
+			c.Decisions = func() rpc.DecisionSettings { return test.Settings }
 		}, func(c *cluster) { runCase(c, &test) })
 	}
 }
@@ -212,6 +211,13 @@ func TestEveryWayHasTheSameResults(t *testing.T) {
 
 func TestCopiesFollowChanges(t *testing.T) {
 	inCluster(t, 1, nil, func(c *cluster) {
+		const balanceTTL = 2 * time.Second // of the values from events
+		c.nodes["n0"].ChangeKinds(func(k *cache.Kind) {
+			k.Listed = false // so the library has only the copies that it has read
+			if k.Name == "credit-balance" {
+				k.TTL = balanceTTL
+			}
+		})
 		lib := c.client(client.Config{NearCache: everyTenant})
 		c.authorize(lib, true, false)
 		time.Sleep(25 * time.Second)
@@ -223,10 +229,9 @@ func TestCopiesFollowChanges(t *testing.T) {
 		c.authorize(lib.WithMaxAge(time.Hour), true, false)
 
 		balance := fresh(`{"availableCredits":3.09}`)
-		balance.TTL = 2 * time.Second
 		c.publish("credit-balance", "ann", balance)
 		c.authorize(lib, false, true) // the drop has brought the new value
-		time.Sleep(balance.TTL)
+		time.Sleep(balanceTTL * 11 / 10)
 		c.authorize(lib, false, false)
 		want := client.Stats{
 			LocalDecisions: 2, RemoteDecisions: 3, SessionReads: 5, UnaryCalls: 1, Drops: 1, Copies: 4,
@@ -255,13 +260,16 @@ func TestDecisionsFollowTheActiveStatuses(t *testing.T) {
 	var active atomic.Value
 	active.Store([]string{"ACTIVE"})
 	inCluster(t, 1, func(c *rpc.Config) {
-		c.ActiveStatuses = func() []string { return active.Load().([]string) }
+		c.Decisions = func() rpc.DecisionSettings {
+			return rpc.DecisionSettings{Active: active.Load().([]string)}
+		}
 	}, func(c *cluster) {
 		lib := c.client(client.Config{NearCache: everyTenant})
 		c.authorize(lib, true, false)
 		c.authorize(lib, true, true)
 		active.Store([]string{"trial"})
 		time.Sleep(300 * time.Millisecond)
+		c.authorize(lib, false, false) // a reload ends the copies
 		c.authorize(lib, false, true)
 	})
 }
@@ -397,8 +405,8 @@ func TestReadsWithOptionsReplaceTheCopy(t *testing.T) {
 
 func TestDropsReachEverySpelling(t *testing.T) {
 	inCluster(t, 3, func(c *rpc.Config) {
-		c.FoldTenant = strings.ToLower
-		c.FoldKey = func(_, key string) string { return strings.ToLower(key) }
+		c.Names.FoldTenant = strings.ToLower
+		c.Names.FoldKey = func(_, key string) string { return strings.ToLower(key) }
 	}, func(c *cluster) {
 		lib := c.client(client.Config{Route: true, NearCache: everyTenant})
 		_, _ = lib.Get(c.Context(), "Other", "role", "rep") // shows the spelling

@@ -17,7 +17,9 @@ import (
 )
 
 func ExampleNearCache() {
-	server := httptest.NewUnstartedServer(liveHandler()) // in place of a cluster
+	node, stop := exampleNode()
+	defer stop()
+	server := httptest.NewUnstartedServer(node) // in place of a cluster
 	server.Config.Protocols = allProtocols()
 	server.Start()
 	defer server.Close()
@@ -36,8 +38,8 @@ func ExampleNearCache() {
 	for err == nil && c.Stats().LocalDecisions == 0 { // the first call reads the inputs
 		answer, err = c.Authorize(context.Background(), "acme", "leads.create", "ann")
 	}
-	fmt.Println(answer.Allowed, answer.Freshness.GetSource(), c.Stats().Copies, err)
-	// Output: true NEAR 4 <nil>
+	fmt.Println(answer.Allowed, answer.Freshness.GetSource(), err)
+	// Output: true NEAR <nil>
 }
 
 func ExampleConfig_failover() {
@@ -45,7 +47,9 @@ func ExampleConfig_failover() {
 		w.WriteHeader(http.StatusBadGateway)
 	}))
 	defer broken.Close()
-	working := httptest.NewUnstartedServer(liveHandler())
+	node, stop := exampleNode()
+	defer stop()
+	working := httptest.NewUnstartedServer(node)
 	working.Config.Protocols = allProtocols()
 	working.Start()
 	defer working.Close()

@@ -59,7 +59,7 @@ func atSite(t *testing.T, size int, isHTTP2 bool, test func(*site)) {
 }
 
 func (s *site) handler(i int) http.HandlerFunc {
-	node := siteNode()
+	node := siteNode(s.T)
 	return func(w http.ResponseWriter, r *http.Request) {
 		s.ports[i].requests.Add(1)
 		if h := s.handlers[i].Load(); h != nil {
@@ -71,9 +71,9 @@ func (s *site) handler(i int) http.HandlerFunc {
 }
 
 // siteNode is a healthy node whose lists are empty.
-func siteNode() http.HandlerFunc {
+func siteNode(t *testing.T) http.HandlerFunc {
 	mux := http.NewServeMux()
-	mux.Handle("/", liveHandler())
+	mux.Handle("/", liveHandler(t))
 	mux.HandleFunc("/tenantry.v1.KeyService/", answerEmpty)
 	return mux.ServeHTTP
 }
@@ -163,8 +163,8 @@ func unavailableFor(reason string) http.HandlerFunc {
 	}
 }
 
-func slowNode(delay time.Duration) http.HandlerFunc {
-	node := siteNode()
+func slowNode(t *testing.T, delay time.Duration) http.HandlerFunc {
+	node := siteNode(t)
 	return func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(delay)
 		node(w, r)
@@ -259,7 +259,7 @@ func TestSlowNodeKeepsItsAnswer(t *testing.T) {
 		"short of workers": unavailableFor("busy"),
 	} {
 		atSite(t, 3, false, func(s *site) {
-			slow := slowNode(4500 * time.Millisecond)
+			slow := slowNode(s.T, 4500*time.Millisecond)
 			for i := range s.ports {
 				s.set(i, func(w http.ResponseWriter, r *http.Request) {
 					if s.requests() == 1 || others == nil {
@@ -281,7 +281,7 @@ func TestSlowOriginGetsFewFurtherRequests(t *testing.T) {
 	for _, pause := range []time.Duration{time.Millisecond, 50 * time.Millisecond} {
 		atSite(t, 3, false, func(s *site) {
 			for i := range s.ports {
-				s.set(i, slowNode(4500*time.Millisecond))
+				s.set(i, slowNode(s.T, 4500*time.Millisecond))
 			}
 			var calls sync.WaitGroup
 			for range total {

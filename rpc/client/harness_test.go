@@ -15,8 +15,8 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/client"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/shard/ring"
@@ -39,19 +39,32 @@ func fresh(value string) cache.Answer {
 	}
 }
 
-func liveNode(name string) (*rpctest.Node, rpc.Config) {
-	n := &rpctest.Node{Clock: time.Hour, Live: true}
+func liveNode(t *testing.T, name string) (*rpctest.Node, rpc.Config) {
+	n := rpctest.NewNode(t)
+	seed(n)
+	config := handlertest.Config(n, name)
+	config.Process.ID = name
+	config.Cluster.Epoch = func() uint64 { return 0 } // it has no ring yet
+	return n, config
+}
+
+func seed(n *rpctest.Node) {
 	for item, value := range documents {
 		n.Set("acme", item.Kind, item.Key, fresh(value))
 	}
-	return n, rpc.Config{
-		Node: n, Readiness: n, Authenticate: auth.Anonymous, Name: name, ProcessID: name,
-	}
 }
 
-func liveHandler() http.Handler {
-	_, config := liveNode("n0")
+func liveHandler(t *testing.T) http.Handler {
+	_, config := liveNode(t, "n0")
 	return rpc.NewHandler(config)
+}
+
+func exampleNode() (_ http.Handler, stop func()) {
+	n, stop := rpctest.StartNode()
+	seed(n)
+	config := handlertest.Config(n, "n0")
+	config.Cluster = nil
+	return rpc.NewHandler(config), stop
 }
 
 func allProtocols() *http.Protocols {
@@ -93,13 +106,13 @@ func inCluster(t *testing.T, size int, change func(*rpc.Config), test func(*clus
 		c := &cluster{T: t, nodes: map[string]*rpctest.Node{}, hosts: map[string]*rpctest.Host{}}
 		var names []string
 		for i := range size {
-			n, config := liveNode(fmt.Sprint("n", i))
-			config.Epoch = func() uint64 { return c.ring.Load().Epoch() }
+			n, config := liveNode(t, fmt.Sprint("n", i))
+			config.Cluster.Epoch = func() uint64 { return c.ring.Load().Epoch() }
 			if change != nil {
 				change(&config)
 			}
-			names, c.nodes[config.Name] = append(names, config.Name), n
-			c.hosts[config.Name] = c.network.Serve(config.Name, rpc.NewHandler(config))
+			names, c.nodes[config.Process.Name] = append(names, config.Process.Name), n
+			c.hosts[config.Process.Name] = c.network.Serve(config.Process.Name, rpc.NewHandler(config))
 		}
 		c.setRing(names...)
 		test(c)

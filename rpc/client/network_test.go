@@ -83,7 +83,7 @@ func firstOfWatch(ctx context.Context, c *client.Client) error {
 
 // A load balancer of AWS answers 464 to HTTP/1.1 if it speaks HTTP/2 to its targets.
 func TestLoadBalancerWithOnlyHTTP2(t *testing.T) {
-	node := liveHandler()
+	node := liveHandler(t)
 	s := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor == 2 {
 			node.ServeHTTP(w, r)
@@ -110,8 +110,8 @@ func TestLoadBalancerWithOnlyHTTP2(t *testing.T) {
 // After a reload, nginx sends GOAWAY. It keeps the session, but takes no other request beside it.
 func TestRingAfterAProxyReloads(t *testing.T) {
 	var epoch atomic.Uint64
-	node, config := liveNode("n0")
-	config.Epoch = epoch.Load
+	node, config := liveNode(t, "n0")
+	config.Cluster.Epoch = epoch.Load
 	h := rpc.NewHandler(config)
 	var rings atomic.Int32
 	proxy := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -127,7 +127,7 @@ func TestRingAfterAProxyReloads(t *testing.T) {
 		epoch.Store(view.Ring.Epoch())
 	}
 	setRing(shard.Peer{Name: "n0", URL: proxy.URL, ProcessID: "n0"})
-	_, config = liveNode("n1")
+	_, config = liveNode(t, "n1")
 	joined := serve(t, rpc.NewHandler(config), false, true)
 
 	c := new(logBuffer).client(t,
@@ -140,7 +140,7 @@ func TestRingAfterAProxyReloads(t *testing.T) {
 func TestProxyThatEndsEachSession(t *testing.T) {
 	t.Parallel()
 	var logged logBuffer
-	r := startRelay(t, serve(t, liveHandler(), false, true), 500*time.Millisecond)
+	r := startRelay(t, serve(t, liveHandler(t), false, true), 500*time.Millisecond)
 	c := logged.client(t, client.Config{Nodes: []string{r.url}, NearCache: everyTenant})
 	readSlowly := func(done func() bool) {
 		ticker := time.NewTicker(10 * time.Millisecond)
@@ -176,7 +176,7 @@ func TestIdleConnectionsThatDied(t *testing.T) {
 			// The first decisions wait for each other, so HTTP/1.1 needs a connection for each.
 			const idle = 4
 			var arrived atomic.Int32
-			node, all := liveHandler(), make(chan struct{})
+			node, all := liveHandler(t), make(chan struct{})
 			s := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if strings.HasSuffix(r.URL.Path, "/Authorize") {
 					if arrived.Add(1) == idle {
@@ -217,7 +217,7 @@ func TestUnusedConnectionThatDied(t *testing.T) {
 	for name, resets := range map[string]bool{"in silence": false, "with resets": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			s := serve(t, liveHandler(), true, true)
+			s := serve(t, liveHandler(t), true, true)
 			r := startRelay(t, s, time.Hour)
 			c := new(logBuffer).client(t, client.Config{
 				Nodes: []string{r.url}, TLS: trusting(s), Timeout: 20 * time.Second,
@@ -282,7 +282,7 @@ func TestSlowAnswersOnAUsedConnection(t *testing.T) {
 func TestClientsThatAreNeverClosed(t *testing.T) {
 	client.ForgetWarning()
 	var logged logBuffer
-	config := client.Config{Nodes: []string{serve(t, liveHandler(), false, true).URL}, Sessions: true}
+	config := client.Config{Nodes: []string{serve(t, liveHandler(t), false, true).URL}, Sessions: true}
 	for range 30 {
 		c := logged.client(t, config)
 		c.Close()

@@ -57,7 +57,7 @@ func TestSessionsServeTheCapacityInAPeak(t *testing.T) {
 		var cpu processor
 		slow := func(c *rpc.Config) {
 			cpu = make(processor, 1)
-			c.TenantRate = func(string) (int, int) {
+			c.Limits.TenantRate = func(string) (int, int) {
 				cpu.work(context.Background(), time.Second/capacity)
 				return 0, 0
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/rpc/client/clienttest"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/decision/decisiontest"
 )
@@ -105,7 +106,7 @@ func TestBothLogsHaveEachOutcomeOnce(t *testing.T) {
 	for seed := range uint64(4) {
 		var log logBuffer
 		inCluster(t, 1, func(c *rpc.Config) {
-			c.ConfirmNo = func() bool { return seed > 0 }
+			handlertest.ConfirmNo(c, func() bool { return seed > 0 })
 			c.DecisionLog = rpc.DecisionLog{Level: func() string { return "all" }, Writer: &log}
 		}, func(c *cluster) {
 			random := rand.New(rand.NewPCG(seed, 0))

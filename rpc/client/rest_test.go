@@ -17,7 +17,7 @@ func TestIdleClientKeepsItsLeaseWithFewerPings(t *testing.T) {
 		var pongs atomic.Int32
 		configure := func(c *rpc.Config) {
 			c.ProofTTL = proofTTL
-			c.Epoch = func() uint64 { pongs.Add(1); return 1 } // each pong has it
+			c.Cluster.Epoch = func() uint64 { pongs.Add(1); return 1 } // each pong has it
 		}
 		inCluster(t, 1, configure, func(c *cluster) {
 			lib := c.client(client.Config{NearCache: everyTenant})

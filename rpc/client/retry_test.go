@@ -15,7 +15,6 @@ import (
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/rpc/rpctest"
-	"github.com/tenantry/tenantry/shard"
 )
 
 // replica is a node that follows a database alone.
@@ -57,7 +56,7 @@ func (r *replica) know(how string) {
 		}
 		r.Set("acme", item.Kind, item.Key, a)
 	}
-	r.Send("acme", shard.Update{Reset: shard.ResetDoubt})
+	r.LoseEvent("acme")
 	time.Sleep(time.Millisecond)
 }
 
@@ -73,11 +72,11 @@ func withReplicas(t *testing.T, test func(*replicas)) {
 	synctest.Test(t, func(t *testing.T) {
 		rs := &replicas{T: t}
 		for i := range 3 {
-			n, config := liveNode(fmt.Sprint("r", i))
+			n, config := liveNode(t, fmt.Sprint("r", i))
 			r := &replica{Node: n}
 			config.Node = r
-			config.Replica = true
-			r.host = rs.network.Serve(config.Name, rpc.NewHandler(config))
+			config.Cluster = nil
+			r.host = rs.network.Serve(config.Process.Name, rpc.NewHandler(config))
 			rs.all = append(rs.all, r)
 		}
 		test(rs)

@@ -152,7 +152,7 @@ func TestNewTokenFindsTheMembers(t *testing.T) {
 
 func TestLoadBalancerGetsASecondTry(t *testing.T) {
 	inCluster(t, 1, nil, func(c *cluster) {
-		calls, node, mux := 0, liveHandler(), http.NewServeMux()
+		calls, node, mux := 0, liveHandler(c.T), http.NewServeMux()
 		mux.HandleFunc("/tenantry.v1.EntitlementService/", func(w http.ResponseWriter, r *http.Request) {
 			if calls++; calls > 1 {
 				node.ServeHTTP(w, r)
@@ -206,6 +206,7 @@ func TestFrozenNodePausesTheCopies(t *testing.T) {
 func (c *cluster) slowOrigin(delay time.Duration) {
 	n := c.nodes["n0"]
 	n.Set("acme", "user", "slow", cache.Answer{Value: []byte("{}"), Source: cache.SourceOrigin})
+	n.Set("acme", "user-status", "slow", cache.Answer{Absent: true, Source: cache.SourceOrigin})
 	n.Wait = func(ctx context.Context, e rpctest.Entry) {
 		if e.Key == "slow" {
 			select {
@@ -310,7 +311,7 @@ func TestSlowerWays(t *testing.T) {
 	withoutSessions := func(refuse http.HandlerFunc) func(*cluster) {
 		return func(c *cluster) {
 			mux := http.NewServeMux()
-			mux.Handle("/", liveHandler())
+			mux.Handle("/", liveHandler(c.T))
 			mux.Handle("/tenantry.v1.SessionService/", refuse)
 			c.network.Serve("n0", mux)
 		}
@@ -320,7 +321,7 @@ func TestSlowerWays(t *testing.T) {
 		"status 404":             withoutSessions(http.NotFound),
 		"HTTP/2":                 withoutSessions(buffer),
 		"cannot reach a member":  func(c *cluster) { c.hosts["n1"].Freeze(); c.hosts["n2"].Kill() },
-		"answers at the address": func(c *cluster) { c.network.Serve("n1", liveHandler()) },
+		"answers at the address": func(c *cluster) { c.network.Serve("n1", liveHandler(c.T)) },
 	} {
 		inCluster(t, 3, nil, func(c *cluster) {
 			prepare(c)

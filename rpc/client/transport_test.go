@@ -19,6 +19,7 @@ import (
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/client"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -61,13 +62,13 @@ func readUntil(t *testing.T, c *client.Client, done func(client.Entry) bool) {
 }
 
 func TestErrorsNameTheAddressAndTheNextStep(t *testing.T) {
-	node, config := liveNode("n0")
+	node, config := liveNode(t, "n0")
 	config.Authenticate = func(context.Context, http.Header) (*auth.Caller, error) {
 		return nil, errors.New("no token")
 	}
 	h := rpc.NewHandler(config)
 	plain, secure := serve(t, h, false, true).URL, serve(t, h, true, true).URL
-	admin := rpc.NewAdmin(rpc.AdminConfig{Readiness: node, RPCAddress: "n0:7070", Services: h})
+	admin := adminOf(node, h)
 	page := func(status int, format ...string) string {
 		return serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if format != nil {
@@ -79,7 +80,7 @@ func TestErrorsNameTheAddressAndTheNextStep(t *testing.T) {
 	}
 	for url, want := range map[string]string{
 		plain: "set Config.Token",
-		serve(t, liveHandler(), false, true).URL + "/api": "check the port and the path",
+		serve(t, liveHandler(t), false, true).URL + "/api": "check the port and the path",
 		secure: "authority in Config.TLS",
 		strings.Replace(plain, "http", "https", 1):   "use an http URL",
 		strings.Replace(secure, "https", "http", 1):  "use an https URL",
@@ -102,11 +103,17 @@ func TestErrorsNameTheAddressAndTheNextStep(t *testing.T) {
 	}
 }
 
+func adminOf(node rpc.Readiness, services http.Handler) http.Handler {
+	config := handlertest.AdminConfig(node)
+	config.RPCAddress = "n0:7070"
+	config.Services = services
+	return rpc.NewAdmin(config)
+}
+
 // A program without sessions keeps working at an admin port that admits it.
 func TestAdminPortThatAnswers(t *testing.T) {
-	node, _ := liveNode("n0")
-	admin := rpc.AdminConfig{Readiness: node, RPCAddress: "n0:7070", Services: liveHandler()}
-	url := serve(t, rpc.NewAdmin(admin), false, true).URL
+	node, _ := liveNode(t, "n0")
+	url := serve(t, adminOf(node, liveHandler(t)), false, true).URL
 	for _, sessions := range []bool{false, true} {
 		c := new(logBuffer).client(t,
 			client.Config{Nodes: []string{url}, Sessions: sessions, Timeout: time.Minute})
@@ -119,7 +126,7 @@ func TestAdminPortThatAnswers(t *testing.T) {
 }
 
 func TestTokenMayEndWithANewline(t *testing.T) {
-	live := liveHandler()
+	live := liveHandler(t)
 	node := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if got := r.Header.Get("Authorization"); got != "Bearer secret" {
 			t.Errorf("%s has the authorization %q", r.URL.Path, got)
@@ -146,7 +153,7 @@ func TestTokenMayEndWithANewline(t *testing.T) {
 
 func TestTokenWithALineBreak(t *testing.T) {
 	c := new(logBuffer).client(t, client.Config{
-		Nodes: []string{serve(t, liveHandler(), false, true).URL},
+		Nodes: []string{serve(t, liveHandler(t), false, true).URL},
 		Token: client.StaticToken("secret\nmore"),
 	})
 	_, err := c.Get(t.Context(), "acme", "role", "rep")
@@ -173,8 +180,9 @@ func TestInvalidNodesAreNamedWithoutSecrets(t *testing.T) {
 func TestServerWithoutHTTP2(t *testing.T) {
 	for _, secure := range []bool{false, true} {
 		var logged logBuffer
-		s := serve(t, liveHandler(), secure, false)
 		others := goleak.IgnoreCurrent()
+		node, stop := exampleNode()
+		s := serve(t, node, secure, false)
 		c := logged.client(t, client.Config{
 			Nodes: []string{s.URL}, TLS: trusting(s), NearCache: everyTenant, Timeout: time.Minute,
 		})
@@ -182,6 +190,7 @@ func TestServerWithoutHTTP2(t *testing.T) {
 		logged.expectOneLine(t, "HTTP/2")
 		c.Close()
 		s.Close()
+		stop()
 		goleak.VerifyNone(t, others)
 	}
 }
@@ -192,9 +201,9 @@ func TestMembersOverTLS(t *testing.T) {
 	view := ringView(shard.Peer{Name: "n1", URL: "https://pod:1", ProcessID: "n1"})
 	servers := map[string]*httptest.Server{}
 	for address, name := range map[string]string{"example.com:443": "n0", "pod:1": "n1"} {
-		node, config := liveNode(name)
+		node, config := liveNode(t, name)
 		node.SetView(view)
-		config.Epoch = view.Ring.Epoch
+		config.Cluster.Epoch = view.Ring.Epoch
 		servers[address] = serve(t, rpc.NewHandler(config), true, true)
 	}
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
@@ -216,7 +225,7 @@ func TestMembersOverTLS(t *testing.T) {
 
 func TestLargeRequestsInASession(t *testing.T) {
 	c := new(logBuffer).client(t, client.Config{
-		Nodes: []string{serve(t, liveHandler(), false, true).URL}, NearCache: everyTenant,
+		Nodes: []string{serve(t, liveHandler(t), false, true).URL}, NearCache: everyTenant,
 	})
 	readUntil(t, c, func(e client.Entry) bool { return isNear(e.Freshness) })
 	items := slices.Repeat([]client.Item{{Kind: "user", Key: strings.Repeat("k", 512)}}, 100)

@@ -8,32 +8,43 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/rpc/rpctest"
-	"github.com/tenantry/tenantry/shard"
 )
 
-// invalidate sends a change of acme without a value.
+// invalidate publishes a change of acme without a value.
 func (c *cluster) invalidate(kind, key string) {
-	change := &cache.KeyChange{Kind: &cache.Kind{Name: kind}, Key: key}
-	c.nodes["n0"].Send("acme", shard.Update{Change: change})
+	c.nodes["n0"].Announce("acme", kind, key)
 	time.Sleep(time.Millisecond)
 }
 
-// supply sends the value that follows such a change.
-func (c *cluster) supply(kind, key, value string) {
-	change := &cache.KeyChange{Kind: &cache.Kind{Name: kind}, Key: key, Confirmed: true, Reread: true}
-	c.nodes["n0"].Send("acme", shard.Update{Change: change, Value: new(fresh(value))})
-	time.Sleep(time.Millisecond)
+// originDelay is the time from the drop of a changed row to its value.
+const originDelay = 100 * time.Millisecond
+
+// relayRoles lets the roles come from a database, and returns the node.
+func (c *cluster) relayRoles() *rpctest.Node {
+	node := c.nodes["n0"]
+	node.ChangeKinds(func(k *cache.Kind) {
+		k.Relayed = k.Name == "role"
+		k.Listed = false // so a library has only the copies that it has read
+	})
+	node.Activate("acme")
+	if _, err := node.Node.Read(c.Context(), "acme", "role", "rep", cache.ReadOptions{}); err != nil {
+		c.Fatal(err)
+	}
+	node.SlowOrigin(originDelay)
+	return node
 }
 
 func TestValueFollowsItsDrop(t *testing.T) {
 	for _, value := range []string{`{"permissions":[]}`, ""} {
 		inCluster(t, 1, nil, func(c *cluster) {
+			node := c.relayRoles()
 			lib := c.client(client.Config{NearCache: everyTenant})
 			c.authorize(lib, true, false)
 			for _, role := range []string{"rep", "unread"} {
-				c.invalidate("role", role)
-				c.supply("role", role, value)
+				node.Set("acme", "role", role, fresh(value))
+				node.ItemsChanged("acme", "role", []string{role})
 			}
+			time.Sleep(time.Second)
 			c.authorize(lib, false, true)
 			if s := lib.Stats(); s.Copies != 4 || s.Drops != 1 {
 				c.Errorf("%+v", s)
@@ -44,14 +55,17 @@ func TestValueFollowsItsDrop(t *testing.T) {
 
 func TestLateValueYieldsToAnAnswer(t *testing.T) {
 	inCluster(t, 1, nil, func(c *cluster) {
+		node := c.relayRoles()
 		lib := c.client(client.Config{NearCache: everyTenant})
 		c.authorize(lib, true, false)
-		c.invalidate("role", "rep")
+		node.Set("acme", "role", "rep", fresh(`{"permissions":["*"]}`))
+		node.ItemsChanged("acme", "role", []string{"rep"})
+		time.Sleep(originDelay / 2)
 		newer := fresh(`{"permissions":[]}`)
 		newer.TTL = 0 // so it leaves no copy
-		c.nodes["n0"].Set("acme", "role", "rep", newer)
+		node.Set("acme", "role", "rep", newer)
 		c.authorize(lib, false, false)
-		c.supply("role", "rep", `{"permissions":["*"]}`)
+		time.Sleep(originDelay)
 		c.authorize(lib, false, false)
 	})
 }

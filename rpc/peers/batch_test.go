@@ -13,6 +13,7 @@ import (
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 )
 
 // batchSizes returns the number of reads in each call.
@@ -48,7 +49,7 @@ func TestConcurrentReadsShareCalls(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		for i := range defaultConcurrentCalls {
+		for i := range maxConcurrentCalls {
 			// The first read finds an idle node, and the others find only slow calls.
 			read(1, time.Duration(i)*minSlowCall+callTime+transit)
 			time.Sleep(minSlowCall)
@@ -106,7 +107,8 @@ func TestSlowCallDelaysOtherReadsOnlyBriefly(t *testing.T) {
 
 func TestQueueOfNodeIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2, func(cfg *Config) { cfg.MaxConcurrentCalls = 1 })
+		c := newCluster(t, 2, func(*Config) {})
+		c.peer(&c.owners[0]).reads.maxCalls = 1
 		defer c.stop()
 		c.nodes[0].Freeze()
 		to := c.peer(&c.owners[0])
@@ -159,7 +161,7 @@ func (e echoNode) newHandler() http.Handler {
 
 func (e echoNode) Get(_ context.Context,
 	req *tenantryv1.PeerServiceGetRequest) (*tenantryv1.PeerServiceGetResponse, error) {
-	res := new(tenantryv1.PeerServiceGetResponse)
+	res := &tenantryv1.PeerServiceGetResponse{Rules: decision.Rules}
 	for _, r := range req.GetReads() {
 		res.Results = append(res.Results, valueResult(r.GetKey()))
 	}

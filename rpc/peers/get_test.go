@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 )
 
 func TestGetAsksFirstOwner(t *testing.T) {
@@ -28,7 +29,10 @@ func TestGetAsksFirstOwner(t *testing.T) {
 			MaxAge: durationpb.New(time.Second), MinVersion: 7, After: []byte("token"),
 		}
 		got, err := c.Get(t.Context(), c.owners, read)
-		want := Answer{Result: valueResult("o1").GetResult(), Node: "o1", Epoch: 7, Took: transit}
+		want := Answer{
+			Result: valueResult("o1").GetResult(), Node: "o1", Epoch: 7, Took: transit,
+			Rules: decision.Rules,
+		}
 		if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" || err != nil {
 			t.Error(err, diff)
 		}
@@ -91,7 +95,7 @@ func invalidResponses() map[string]http.HandlerFunc {
 		}
 	}
 	response := func(results int) []byte {
-		m := &tenantryv1.PeerServiceGetResponse{Node: "o1"}
+		m := &tenantryv1.PeerServiceGetResponse{Node: "o1", Rules: decision.Rules}
 		for range results {
 			m.Results = append(m.Results, valueResult("wrong"))
 		}

@@ -1,8 +1,10 @@
 package peers
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"sync"
 	"testing"
@@ -15,6 +17,7 @@ import (
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
 )
@@ -26,8 +29,9 @@ const transit = time.Millisecond
 type fakeNode struct {
 	tenantryv1connect.UnimplementedPeerServiceHandler
 	*rpctest.Host
-	peer    shard.Peer
-	handler http.Handler // replaces the methods of fakeNode, if set
+	peer     shard.Peer
+	isTooOld bool
+	handler  http.Handler // replaces the methods of fakeNode, if set
 
 	mu     sync.Mutex
 	answer answerFunc
@@ -69,7 +73,7 @@ func (n *fakeNode) Get(ctx context.Context,
 	n.calls = append(n.calls, call)
 	answer := n.answer
 	n.mu.Unlock()
-	res := &tenantryv1.PeerServiceGetResponse{Node: n.peer.Name, Epoch: 7}
+	res := &tenantryv1.PeerServiceGetResponse{Node: n.peer.Name, Epoch: 7, Rules: decision.Rules}
 	for range req.GetReads() {
 		res.Results = append(res.Results, answer(ctx, req))
 	}
@@ -95,7 +99,18 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if n.handler != nil {
 		h = n.handler
 	}
+	if !n.isTooOld {
+		h = asNode(h)
+	}
 	h.ServeHTTP(w, r)
+}
+
+// asNode adds the header of each node's responses.
+func asNode(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(ProcessHeader, "1")
+		h.ServeHTTP(w, r)
+	})
 }
 
 func valueResult(text string) *tenantryv1.PeerResult {
@@ -159,6 +174,21 @@ type cluster struct {
 	stop     func() // ends Run and waits for it
 }
 
+// completed fills the required fields that a test has left empty.
+func completed(cfg Config) Config {
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	if cfg.Spelling == nil {
+		cfg.Spelling = func() Spelling { return "exact" }
+	}
+	if cfg.Members == nil {
+		cfg.Members = func() []shard.Peer { return nil }
+	}
+	if cfg.CPUWait == nil {
+		cfg.CPUWait = func() time.Duration { return 0 }
+	}
+	return cfg
+}
+
 // inBubble runs a test with n nodes.
 func inBubble(t *testing.T, n int, test func(t *testing.T, c *cluster)) {
 	t.Helper()
@@ -185,7 +215,7 @@ func newCluster(t *testing.T, n int, configure func(*Config)) *cluster {
 		Self: "self", Epoch: func() uint64 { return 5 }, Transport: c.network, Registerer: c.registry,
 	}
 	configure(&cfg)
-	c.Peers = New(cfg)
+	c.Peers = New(completed(cfg))
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- c.Run(ctx) }()

@@ -246,7 +246,8 @@ func TestNodeStaysDownUntilItAnswersReads(t *testing.T) {
 
 func TestQueuedReadsFailWhenNodeGoesDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1, func(cfg *Config) { cfg.MaxConcurrentCalls = 1 })
+		c := newCluster(t, 1, func(*Config) {})
+		c.peer(&c.owners[0]).reads.maxCalls = 1
 		defer c.stop()
 		c.nodes[0].Freeze()
 		start := time.Now()

@@ -44,7 +44,7 @@ func (p *Peers) Peek(ctx context.Context, from []shard.Peer, tenant string, d sh
 }
 
 // PeekLeader is [Peers.Peek] for one node. The source of the answer tells whether only an event has
-// set it. Older nodes do not say so.
+// set it.
 func (p *Peers) PeekLeader(ctx context.Context, at shard.Peer, tenant string, d shard.KindVersion,
 	key string) (a cache.Answer, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, allPeekTimeout)

@@ -47,7 +47,7 @@ func TestPeekAcceptsOnlyCurrentEntries(t *testing.T) {
 			"no entry":    {[]*tenantryv1.PeekResult{{}}, nil, "none"},
 			"no result":   {nil, nil, "none"},
 			"two results": {append(one(&fresh), one(&fresh)...), nil, "none"},
-			"old version": {nil, connect.NewError(connect.CodeUnimplemented, errors.New("no")), "none"},
+			"a refusal":   {nil, connect.NewError(connect.CodeUnimplemented, errors.New("no")), "none"},
 			"unknown form": {[]*tenantryv1.PeekResult{{
 				Entry: &tenantryv1.Entry{Key: "a", Form: 9}, State: 1,
 			}}, nil, "none"},

@@ -1,9 +1,11 @@
 package peers
 
 import (
+	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tenantry/tenantry/shard"
@@ -29,6 +31,7 @@ func TestProberFindsFaultsWithoutReads(t *testing.T) {
 		"deadline_exceeded":                   func(c *cluster) { c.nodes[1].Freeze() },
 		"unauthenticated":                     func(c *cluster) { c.nodes[1].handler = refuse },
 		"node o1 answers there":               func(c *cluster) { c.owners[1].URL = "http://o1" },
+		"upgrade it to release 0.8.0":         func(c *cluster) { c.nodes[1].isTooOld = true },
 	} {
 		inBubble(t, 3, func(t *testing.T, c *cluster) {
 			p := c.probe(fault)
@@ -38,6 +41,20 @@ func TestProberFindsFaultsWithoutReads(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLogNamesANodeThatIsTooOld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		c := newCluster(t, 2, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+		c.probe(func(c *cluster) { c.nodes[1].isTooOld = true })
+		sleep(t.Context(), time.Minute)
+		c.stop()
+		const want = `node=o2 error="the node is too old; upgrade it to release 0.8.0 first`
+		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, want) {
+			t.Errorf("got %q, want one line with %q", got, want)
+		}
+	})
 }
 
 func TestProberFollowsChanges(t *testing.T) {

@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// SpellingHeader contains the [Spelling] of the calling node. Releases before 0.4.0 do not send it.
+// SpellingHeader contains the [Spelling] of the calling node.
 const SpellingHeader = "Tenantry-Peer-Spelling"
 
-// Spelling says how a node folds tenants and keys, such as "lower role=upper". The empty spelling
-// is unknown.
+// Spelling says how a node folds tenants and keys, such as "lower role=upper". A client sends the empty
+// one.
 //
 // A name means different items to nodes with different spellings. To a node that folds, "acme"
 // includes the rows of "Acme". To a node with exact names, it does not.

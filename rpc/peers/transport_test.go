@@ -100,7 +100,7 @@ func TestRefusedCertificateIsLoggedOnce(t *testing.T) {
 		var log syncBuffer
 		poll := time.Tick(10 * time.Millisecond)
 		shown := test.client.Issue("node").Load()
-		p := New(Config{
+		p := New(completed(Config{
 			Self: "n1", Epoch: func() uint64 { return 1 }, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			TLS: &tls.Config{
 				RootCAs: cluster.Pool(), ServerName: "node",
@@ -108,7 +108,7 @@ func TestRefusedCertificateIsLoggedOnce(t *testing.T) {
 					return &shown, nil
 				},
 			},
-		})
+		}))
 		// On a busy machine, the first handshakes may time out.
 		for i := 0; i < 5 || i < 3000 && !strings.Contains(log.String(), "certificate refused"); i++ {
 			_, err := p.Get(t.Context(), []shard.Peer{{ID: "n2", Name: "n2", URL: s.URL}}, newRead())
@@ -154,7 +154,7 @@ func TestProtocolsShareNoTLSSettings(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer conn.Close()
-				res, err := newClient(conn).Get(s.URL)
+				res, err := (&http.Client{Transport: conn}).Get(s.URL)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/rpc"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
 
@@ -63,7 +64,7 @@ func TestOnlyTheFirstNoesOfAPipelinePeek(t *testing.T) {
 	var peeks atomic.Int64
 	inBubble(t, func(c *rpc.Config) {
 		c.Node = peekingNode{c.Node, &peeks}
-		c.ConfirmNo = func() bool { return true }
+		handlertest.ConfirmNo(c, func() bool { return true })
 	}, func(t *testing.T, n *rpctest.Node, p *pipes) {
 		fill(n)
 		c := p.dial(t)
@@ -77,7 +78,6 @@ func TestOnlyTheFirstNoesOfAPipelinePeek(t *testing.T) {
 
 func TestInvalidationFollowsAPipelineWithCurrentReads(t *testing.T) {
 	h, node := serveTwoCallers(t)
-	updates := feed(node)
 	h.awaitFeed(t)
 	c := h.dialTracking(t, "")
 	const current = "TENANTRY.GET 123:role:b CURRENT"
@@ -85,6 +85,6 @@ func TestInvalidationFollowsAPipelineWithCurrentReads(t *testing.T) {
 	if got := c.pipeline(current + "; GET 123:role:b; " + current); got != want+"; 2; "+want {
 		t.Error(got)
 	}
-	updates <- changeOf("role", "b")
+	node.Announce("123", "role", "b")
 	c.wantPush(invalidate("123:role:b"))
 }

@@ -69,9 +69,9 @@ func (rd *reader) readKeys(keys []request.Key,
 		batch.Bounds = func(int, request.Key) (b dispatch.Bounds, _ error) { return b.WithoutCopy(), nil }
 	}
 	rd.forget()
-	ctx, room := rd.server.track(rd.caller.ctx)
+	room := rd.server.Responses.Track(rd.caller.ctx, 1)
 	defer rd.w.hold(room)
-	err = rd.w.wait(ctx, func(ctx context.Context) (err error) {
+	err = rd.w.wait(room, func(ctx context.Context) (err error) {
 		items, err = rd.server.Dispatcher.ReadMany(ctx, batch)
 		return err
 	})
@@ -98,10 +98,10 @@ func (rd *reader) authorizeMany(args [][]byte) error {
 	}
 	q.key.Tenant = rd.server.Requests.Names.Tenant(q.key.Tenant)
 	rd.forget()
-	ctx, room := rd.server.track(rd.caller.ctx)
+	room := rd.server.Responses.Track(rd.caller.ctx, 1)
 	defer rd.w.hold(room)
 	var all entitlement.Decisions
-	if err := rd.w.wait(ctx, func(ctx context.Context) (err error) {
+	if err := rd.w.wait(room, func(ctx context.Context) (err error) {
 		all, err = rd.server.Entitlements.AskMany(ctx, q.asked(rd.arrival), operations)
 		return err
 	}); err != nil {

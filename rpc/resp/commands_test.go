@@ -11,7 +11,6 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/rpctest"
-	"github.com/tenantry/tenantry/shard"
 )
 
 func fill(n *rpctest.Node) {
@@ -24,7 +23,6 @@ func fill(n *rpctest.Node) {
 	n.Set("123", "role", "stale", stale)
 	n.Set("123", "user", "stale", stale)
 	fail(n)
-	n.Fail("123", "rule", "x", &shard.UnknownKindError{Kind: "rule", Known: []string{"role"}})
 	n.Set("123", "user-status", "u1", fresh(`{"status":"active","roles":["r1"]}`))
 	n.Set("123", "role", "r1", fresh(`{"permissions":["leads.*"]}`))
 	n.Set("123", "credit-config", "leads.create", fresh(`{"cost":2.50}`))
@@ -32,7 +30,7 @@ func fill(n *rpctest.Node) {
 }
 
 func fail(n *rpctest.Node) {
-	n.Fail("123", "role", "down", &cache.UnavailableError{
+	n.Fail("123", "user", "down", &cache.UnavailableError{
 		RetryAfter: 2 * time.Second, Err: errors.New("secret"),
 	})
 }
@@ -54,10 +52,7 @@ func TestReads(t *testing.T) {
 
 func testReads(t *testing.T, h *harness, owner *rpctest.Node) {
 	fill(owner)
-	owner.Activate(shard.Description{
-		Summary: shard.Summary{Name: "123"},
-		Kinds:   []shard.KindDescription{{Name: "user", Class: cache.Reference}},
-	})
+	owner.Activate("123")
 	c := h.dial(t)
 	c.play("reads.txt")
 	for command, most := range map[string]int{"PTTL": 3_600_000, "TTL": 3600} {
@@ -134,7 +129,7 @@ func TestRequestRate(t *testing.T) { synctest.Test(t, testRequestRate) }
 
 func testRequestRate(t *testing.T) {
 	h := serveInBubble(t, func(c *rpc.Config) {
-		c.TenantRate = func(tenant string) (perSecond, burst int) { return 1, 3 }
+		c.Limits.TenantRate = func(tenant string) (perSecond, burst int) { return 1, 3 }
 	})
 	fill(h.node)
 	c := h.dial(t)

@@ -12,7 +12,6 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/rpctest"
-	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
@@ -47,7 +46,7 @@ type twins struct {
 	*rand.Rand
 
 	node    *rpctest.Node
-	updates chan *shard.Update
+	witness *client // of the node's changes
 	writer  *client // of Redis
 	clients [2]*client
 	pushes  [2][]string
@@ -61,15 +60,24 @@ func TestSameAsRedis(t *testing.T) {
 	tokens := &callers{tokens: map[string][]string{"secret": {"123"}}}
 	node := serve(t, func(c *rpc.Config) { c.Authenticate = tokens.authenticate })
 	redis := &harness{address: redistest.Start(t).Addr()}
-	tw := &twins{node: node.node, updates: feed(node.node), writer: redis.dial(t)}
+	tw := &twins{node: node.node, witness: node.dial(t), writer: redis.dial(t)}
 	tw.writer.want("CONFIG SET requirepass secret", "+OK")
 	node.node.Set("123", "role", "never", cache.Answer{Absent: true, TTL: fresh("").TTL})
-	follower := node.dial(t) // keeps the feed running
-	follower.send("HELLO 3 AUTH default secret\r\nCLIENT TRACKING ON BCAST PREFIX 123:none:\r\n")
+	node.node.Activate("123") // so that SCAN finds the lists
+	tw.witness.send("HELLO 3 AUTH default secret\r\n")
+	_ = tw.witness.reply()
+	tw.witness.want("CLIENT TRACKING ON BCAST PREFIX 123:user:", "+OK")
+	node.node.Set("123", "user", "mark", fresh("1"))
+	for tw.witness.pipeline("GET 123:user:mark") != "1" && !t.Failed() { // the feed has yet to begin
+		tw.witness.wantPush("1")
+		tw.witness.wantPush(invalidate("123:user:mark"))
+	}
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			tw.T, tw.Rand, tw.log = t, rand.New(rand.NewPCG(seed, 0)), nil
-			_ = tw.writer.SetDeadline(time.Now().Add(time.Minute)) // all seeds together may take longer
+			for _, c := range []*client{tw.writer, tw.witness} {
+				_ = c.SetDeadline(time.Now().Add(time.Minute)) // all seeds together may take longer
+			}
 			tw.clients = [2]*client{node.dial(t), redis.dial(t)}
 			tw.play(2 + min(int(seed%4), 1))
 		})
@@ -133,8 +141,9 @@ func (tw *twins) change(key string) {
 	}
 	tw.log = append(tw.log, "# "+name+" changes")
 	tw.node.Set("123", "role", key, a)
-	tw.updates <- changeOf("role", key)
-	tw.updates <- &shard.Update{} // so the change has been delivered
+	tw.node.Announce("123", "role", key)
+	tw.node.Announce("123", "user", "mark")
+	tw.witness.wantPush(invalidate("123:user:mark")) // so the change has been delivered
 }
 
 var (

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"strings"
@@ -15,14 +14,14 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/rpc/resp"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
 )
 
-// harness is a server on loopback with a fake node.
+// harness is a server on loopback.
 type harness struct {
 	node     *rpctest.Node
 	listener net.Listener
@@ -34,12 +33,11 @@ type harness struct {
 
 func serve(t testing.TB, change func(*rpc.Config)) *harness {
 	t.Helper()
-	h := &harness{node: &rpctest.Node{Clock: time.Hour}, registry: prometheus.NewRegistry()}
-	cfg := rpc.Config{
-		Node: h.node, Readiness: h.node, Authenticate: auth.Anonymous, Name: "n1", Version: "v1",
-		Registerer: h.registry, Logger: slog.New(slog.DiscardHandler),
-		ProofTTL: time.Hour, // a busy machine loses no proof
-	}
+	h := &harness{node: rpctest.NewNode(t), registry: prometheus.NewRegistry()}
+	cfg := handlertest.Config(h.node, "n1")
+	cfg.Process.Version = "v1"
+	cfg.Registerer = h.registry
+	cfg.ProofTTL = time.Hour // a busy machine loses no proof
 	if change != nil {
 		change(&cfg)
 	}
@@ -84,18 +82,13 @@ func serveInBubble(t *testing.T, change func(*rpc.Config)) *harness {
 
 // startOwner returns a node, and a change that lets another one forward all tenants to it.
 func startOwner(t testing.TB) (owner *rpctest.Node, beside func(*rpc.Config)) {
-	const secret = "between-the-nodes-of-a-test"
-	owner = &rpctest.Node{Clock: time.Hour}
+	owner = rpctest.NewNode(t)
 	network := new(rpctest.Network)
-	network.Serve("owner", rpc.NewHandler(rpc.Config{
-		Node: owner, Readiness: owner, Name: "owner", Secrets: []string{secret},
-	}))
-	others := peers.New(peers.Config{
-		Self: "n1", Epoch: func() uint64 { return 1 }, Secret: secret, Transport: network,
-	})
+	network.Serve("owner", rpc.NewHandler(handlertest.Config(owner, "owner")))
+	others := peers.New(handlertest.PeersConfig("n1", network))
 	run(t, others)
 	return owner, func(c *rpc.Config) {
-		c.Peers = others
+		c.Cluster.Peers = others
 		c.Node.(*rpctest.Node).SetView(rpctest.View{Others: []shard.Peer{{
 			ID: "owner", Name: "owner", URL: "http://owner", BusLive: true,
 		}}})

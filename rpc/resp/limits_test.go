@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"net/http"
 	"runtime"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/tenantry/tenantry/rpc"
 	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/resp"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 )
@@ -54,9 +54,9 @@ func TestBrokenRequests(t *testing.T) {
 // A client sends many commands before it reads the first reply. The reads wait together, and their
 // replies have the order of the commands.
 func TestPipeline(t *testing.T) {
-	h := serve(t, nil)
-	fill(h.node)
 	const reads = 50
+	h := serve(t, func(c *rpc.Config) { c.Limits.Origin.Limit = func(string) int { return reads } })
+	fill(h.node)
 	var waiting sync.WaitGroup
 	waiting.Add(reads)
 	h.node.Wait = func(context.Context, rpctest.Entry) { // until all reads have begun
@@ -68,7 +68,7 @@ func TestPipeline(t *testing.T) {
 	all.WriteString("PING\r\n")
 	for i := range reads {
 		key := "none" + strings.Repeat("x", i)
-		all.WriteString("MULTI\r\nPTTL 123:role:" + key + "\r\nGET 123:role:" + key + "\r\nEXEC\r\n")
+		all.WriteString("MULTI\r\nPTTL 123:user:" + key + "\r\nGET 123:user:" + key + "\r\nEXEC\r\n")
 	}
 	all.WriteString("PING\r\n")
 	c.send(all.String())
@@ -125,10 +125,8 @@ func inBubble(t *testing.T, change func(*rpc.Config),
 }
 
 func servePipes(t *testing.T, change func(*rpc.Config)) (n *rpctest.Node, p *pipes, stop func()) {
-	n = &rpctest.Node{Clock: time.Hour}
-	cfg := rpc.Config{
-		Node: n, Readiness: n, Authenticate: auth.Anonymous, Logger: slog.New(slog.DiscardHandler),
-	}
+	n = rpctest.NewNode(t)
+	cfg := handlertest.Config(n, "n1")
 	if change != nil {
 		change(&cfg)
 	}
@@ -295,9 +293,9 @@ func TestPanic(t *testing.T) {
 	h := serve(t, nil)
 	h.node.Wait = func(context.Context, rpctest.Entry) { panic(errPanic) }
 	c := h.dial(t)
-	c.want("GET 123:role:b", "-ERR internal error")
-	c.want("MGET 123:role:b", "-ERR internal error")
-	c.want("TENANTRY.GET 123:role:b", "-ERR internal error")
+	c.want("GET 123:user:b", "-ERR internal error")
+	c.want("MGET 123:user:b", "-ERR internal error")
+	c.want("TENANTRY.GET 123:user:b", "-ERR internal error")
 	c.want("PING", "+PONG")
 }
 

@@ -64,7 +64,6 @@ func TestNoAnswerOutlivesItsCaller(t *testing.T) {
 
 func TestNoPushOutlivesItsCaller(t *testing.T) {
 	h, node := serveTwoCallers(t)
-	updates := feed(node)
 	for _, change := range []string{"RESET", "HELLO 2", "AUTH two"} {
 		c := h.dialTracking(t, "")
 		c.want("GET 123:user:stale\r\n"+change, invalidate("123:user:stale")) // ahead of both replies
@@ -75,7 +74,7 @@ func TestNoPushOutlivesItsCaller(t *testing.T) {
 	c := h.dialTracking(t, " BCAST PREFIX 123:")
 	c.want("AUTH two", "+OK")
 	c.want("AUTH one", "+OK")
-	updates <- changeOf("role", "b")
+	node.Announce("123", "role", "b")
 	c.wantPush(invalidate("123:role:b"))
 }
 
@@ -204,7 +203,7 @@ func testDecisionOptions(t *testing.T) {
 
 // A pipeline may ask for more than the response budget, because its replies leave one by one.
 func TestPipelineBeyondTheBudget(t *testing.T) {
-	h := serve(t, func(c *rpc.Config) { c.ResponseBytes = func() int64 { return 1 << 20 } })
+	h := serve(t, func(c *rpc.Config) { c.Limits.ResponseBytes = func() int64 { return 1 << 20 } })
 	value := strings.Repeat("x", 100_000)
 	var keys []string
 	for i := range 30 {
@@ -223,11 +222,10 @@ func TestPipelineBeyondTheBudget(t *testing.T) {
 
 func TestInvalidationFollowsAnError(t *testing.T) {
 	h, node := serveTwoCallers(t)
-	updates := feed(node)
 	h.awaitFeed(t)
 	c := h.dialTracking(t, "")
 	for _, command := range []string{
-		"GET 123:role:down", "GET acme:role:a", "GET x", "MGET 123:role:b 123:role:down",
+		"GET 123:user:down", "GET acme:role:a", "GET x", "MGET 123:role:b 123:user:down",
 		"EXISTS 123:rule:x", "HGETALL 123:role:b",
 	} {
 		if got := c.pipeline(command); got[0] != '-' {
@@ -236,15 +234,16 @@ func TestInvalidationFollowsAnError(t *testing.T) {
 		c.wantPush(invalidate(strings.Fields(command)[1:]...))
 	}
 	c.pipeline("TENANTRY.GET 123:role:b")
-	updates <- changeOf("role", "b")
+	node.Announce("123", "role", "b")
 	c.wantPush(invalidate("123:role:b"))
 }
 
 func TestBroadcastKeepsTheSpelling(t *testing.T) {
-	h, node := serveFollowed(t, func(c *rpc.Config) { c.FoldTenant = strings.ToLower })
-	updates := feed(node)
+	h, node := serveFollowed(t, func(c *rpc.Config) { c.Names.FoldTenant = strings.ToLower })
+	node.Set("acme", "role", "b", fresh("2"))
 	c := h.dialTracking(t, " BCAST PREFIX {ACME}:role:")
-	updates <- changeOf("role", "a")
+	h.awaitFeedOf(t, "acme")
+	node.Announce("acme", "role", "a")
 	c.wantPush(invalidate("{ACME}:role:a"))
 }
 
@@ -267,28 +266,10 @@ func TestWatchWithoutNews(t *testing.T) {
 	}
 }
 
-// loadingNode has its lists from a given time on.
-type loadingNode struct {
-	*rpctest.Node
-
-	loaded time.Time
-}
-
-func (n loadingNode) Keys(tenant, kind string, cursor uint64, count int) ([]string, uint64, bool,
-	error) {
-	keys, next, ok, err := n.Node.Keys(tenant, kind, cursor, count)
-	return keys, next, ok && time.Now().After(n.loaded), err
-}
-
 func TestScanWaitsForTheList(t *testing.T) {
-	inBubble(t, func(c *rpc.Config) {
-		c.Node = loadingNode{c.Node.(*rpctest.Node), time.Now().Add(2 * time.Second)}
-	}, func(t *testing.T, n *rpctest.Node, p *pipes) {
+	inBubble(t, nil, func(t *testing.T, n *rpctest.Node, p *pipes) {
 		fill(n)
-		n.Activate(shard.Description{
-			Summary: shard.Summary{Name: "acme", State: shard.Loading},
-			Kinds:   []shard.KindDescription{{Name: "role", Class: cache.Critical}},
-		})
+		n.SlowOrigin(1900 * time.Millisecond)
 		c := p.dial(t)
 		defer c.Close()
 		c.want("SCAN 0 MATCH acme:role:*",
@@ -300,10 +281,10 @@ func TestScanWaitsForTheList(t *testing.T) {
 
 func TestPipelineRepeatsNoPush(t *testing.T) {
 	h, node := serveTwoCallers(t)
-	node.Fail("123", "role", "down", cache.ErrTooOld)
+	node.Fail("123", "user", "down", cache.ErrTooOld)
 	c := h.dialTracking(t, "")
 	const commands = 200
-	c.send(strings.Repeat("MGET 123:role:down\r\n", commands) + "QUIT\r\n")
+	c.send(strings.Repeat("MGET 123:user:down\r\n", commands) + "QUIT\r\n")
 	all, err := io.ReadAll(c.in)
 	if pushes := strings.Count(string(all), "invalidate"); err != nil || pushes != commands {
 		t.Errorf("got %d pushes for %d errors: %v", pushes, commands, err)
@@ -312,11 +293,10 @@ func TestPipelineRepeatsNoPush(t *testing.T) {
 
 // A node that starts, or that is at its limit of activations, has the list later.
 func TestScanOfInactiveTenant(t *testing.T) {
-	inBubble(t, func(c *rpc.Config) {
-		c.Node = loadingNode{c.Node.(*rpctest.Node), time.Now().Add(2 * time.Second)}
-	}, func(t *testing.T, n *rpctest.Node, p *pipes) {
+	inBubble(t, nil, func(t *testing.T, n *rpctest.Node, p *pipes) {
 		fill(n)
-		n.Activate(shard.Description{
+		n.Fail("nobody", "role", "a", cache.ErrAbsent)
+		n.SetDescription(shard.Description{
 			Summary: shard.Summary{Name: "nobody"},
 			Load:    shard.LoadDescription{LastError: "absent", RetryScheduled: true},
 		})
@@ -324,6 +304,7 @@ func TestScanOfInactiveTenant(t *testing.T) {
 		defer c.Close()
 		c.want("SCAN 0 MATCH nobody:role:*",
 			"-ERR kind: no owner of the tenant has all items of role in memory, so nobody can list them")
+		n.SlowOrigin(1900 * time.Millisecond)
 		c.want("SCAN 0 MATCH acme:role:*",
 			"-TRYAGAIN no owner of the tenant has the current list of role yet; retry in 1s")
 		c.want("SCAN 0 MATCH acme:role:*", "*[0 *[acme:role:a]]")

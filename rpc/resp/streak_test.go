@@ -22,9 +22,9 @@ func TestStreaksAnswerLikeSingleCommands(t *testing.T) {
 	play := func(get string) (replies []string, counts map[string]float64) {
 		tokens := &callers{tokens: map[string][]string{"one": {"123", "limited"}, "two": {"acme"}}}
 		h := serve(t, func(c *rpc.Config) {
-			c.Authenticate, c.FoldTenant = tokens.authenticate, strings.ToLower
-			c.FoldKey = func(_, key string) string { return strings.ToLower(key) }
-			c.TenantRate = func(tenant string) (int, int) { return strings.Count(tenant, "limited"), 1000 }
+			c.Authenticate, c.Names.FoldTenant = tokens.authenticate, strings.ToLower
+			c.Names.FoldKey = func(_, key string) string { return strings.ToLower(key) }
+			c.Limits.TenantRate = func(tenant string) (int, int) { return strings.Count(tenant, "limited"), 1000 }
 		})
 		for _, name := range []string{
 			"123:role:a", "123:role:b:c", "123:role:..", "123:user:a", "acme:role:a", "limited:role:a",

@@ -65,14 +65,9 @@ func (e *trackedEntry) size() int64 { return trackedBytes + 2*int64(len(e.name))
 func oldest(entries *list.List) *trackedEntry { return entries.Front().Value.(*trackedEntry) }
 
 func newTracker(s *Services, scale func(limit int64) int64) *tracker {
-	t := &tracker{Services: s, scale: scale, feeds: s.Feeds, tenants: make(map[string]*trackedTenant)}
-	if t.feeds == nil {
-		t.feeds = feed.NewHub(feed.Config{
-			Requests: s.Requests, Dispatcher: s.Dispatcher, ProofTTL: s.ProofTTL, Bound: s.Bound,
-			Scale: scale,
-		})
+	return &tracker{
+		Services: s, scale: scale, feeds: s.Feeds, tenants: make(map[string]*trackedTenant),
 	}
-	return t
 }
 
 // size returns the number of tracked entries.

@@ -11,39 +11,11 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/resp"
 	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/rpc/server"
-	"github.com/tenantry/tenantry/shard"
 )
-
-// feed sends the updates of a test to the watches of a node, and a proof between them.
-func feed(n *rpctest.Node) (updates chan *shard.Update) {
-	updates = make(chan *shard.Update)
-	n.OnWatch = func(ctx context.Context, _ []string, _ *shard.WatchPosition,
-		send func(*shard.Update) error) error {
-		for {
-			if err := send(&shard.Update{Proven: true}); err != nil {
-				return err
-			}
-			select {
-			case u := <-updates:
-				if err := send(u); err != nil {
-					return err
-				}
-			case <-time.After(50 * time.Millisecond):
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
-	}
-	return updates
-}
-
-func changeOf(kind, key string) *shard.Update {
-	return &shard.Update{Change: &cache.KeyChange{Kind: &cache.Kind{Name: kind}, Key: key}}
-}
 
 // serveFollowed returns a server whose near caches follow its own node.
 func serveFollowed(t *testing.T, change func(*rpc.Config)) (*harness, *rpctest.Node) {
@@ -54,12 +26,14 @@ func serveFollowed(t *testing.T, change func(*rpc.Config)) (*harness, *rpctest.N
 
 // awaitFeed waits until clients may keep the entries of the tenant 123. The first read waits only
 // 500 ms for that, and then its client gets an invalidation.
-func (h *harness) awaitFeed(t *testing.T) {
+func (h *harness) awaitFeed(t *testing.T) { h.awaitFeedOf(t, "123") }
+
+func (h *harness) awaitFeedOf(t *testing.T, tenant string) {
 	c := h.dialTracking(t, "")
 	defer c.Close()
-	push := invalidate("123:role:b")
+	push := invalidate(tenant + ":role:b")
 	for !t.Failed() {
-		got := c.pipeline("GET 123:role:b")
+		got := c.pipeline("GET " + tenant + ":role:b")
 		if got == "2" {
 			return
 		}
@@ -109,23 +83,22 @@ func TestTracking(t *testing.T) {
 
 func testTracking(t *testing.T, h *harness, owner *rpctest.Node) {
 	fill(owner)
-	updates := feed(owner)
 	c, other := h.dialTracking(t, ""), h.dial(t)
 	c.want("GET {123}:role:b", "2")
 	c.want("MGET 123:role:b 123:role:b", "*[2 2]")
 	other.want("GET 123:role:b", "2")
-	updates <- changeOf("role", "other")
+	owner.Announce("123", "role", "other")
 	c.want("PING", "+PONG")
-	updates <- changeOf("role", "b")
+	owner.Announce("123", "role", "b")
 	c.wantPush(invalidate("{123}:role:b"))
 	c.wantPush(invalidate("123:role:b"))
-	updates <- changeOf("role", "b") // the client has no copy
-	<-time.After(time.Millisecond)   // only a read that begins after the change is kept
+	owner.Announce("123", "role", "b") // the client has no copy
+	<-time.After(time.Millisecond)     // only a read that begins after the change is kept
 	c.want("PING", "+PONG")
 
 	c.want("GET 123:role:b", "2")
 	c.want("PING", "+PONG")
-	updates <- &shard.Update{Reset: shard.ResetDoubt}
+	owner.LoseEvent("123")
 	c.wantPush(invalidate("123:role:b"))
 	other.want("PING", "+PONG")
 }
@@ -133,7 +106,6 @@ func testTracking(t *testing.T, h *harness, owner *rpctest.Node) {
 // Only FRESH values that events keep current stay in a near cache, and only for their TTL.
 func TestTrackingOnlyFreshValues(t *testing.T) {
 	h, node := serveFollowed(t, nil)
-	feed(node)
 	h.awaitFeed(t)
 	c := h.dialTracking(t, "")
 	a := fresh("1")
@@ -165,7 +137,6 @@ func TestInvalidationsAroundAnswerThatIsNotFresh(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := serveInBubble(t, nil)
 			fill(h.node)
-			feed(h.node)
 			c := h.dialTracking(t, mode.options)
 			want := func(commands string, replies ...string) {
 				t.Helper()
@@ -201,7 +172,6 @@ func TestNoInvalidationInsideOfLargeTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serveInBubble(t, nil)
 		fill(h.node)
-		feed(h.node)
 		large := strings.Repeat("x", 40_000)
 		h.node.Set("123", "role", "x", fresh(large))
 		c := h.dialTracking(t, "")
@@ -216,16 +186,11 @@ func TestNoInvalidationInsideOfLargeTransaction(t *testing.T) {
 // Without proofs, the client drops its copies, and keeps no new ones.
 func TestTrackingWithoutProofs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := serveInBubble(t, func(c *rpc.Config) { c.ProofTTL = 200 * time.Millisecond })
+		h := serveInBubble(t, nil)
 		fill(h.node)
-		h.node.OnWatch = func(ctx context.Context, _ []string, _ *shard.WatchPosition,
-			send func(*shard.Update) error) error {
-			_ = send(&shard.Update{Proven: true})
-			<-ctx.Done()
-			return ctx.Err()
-		}
 		c := h.dialTracking(t, "")
 		c.want("GET 123:role:b", "2")
+		h.node.StopProofs()
 		c.wantPush(invalidate("123:role:b"))
 		for range 2 {
 			c.wantNoCopy("123:role:b", "2")
@@ -235,7 +200,6 @@ func TestTrackingWithoutProofs(t *testing.T) {
 
 func TestTrackingOptions(t *testing.T) {
 	h, node := serveFollowed(t, nil)
-	updates := feed(node)
 	h.awaitFeed(t)
 	in, out := h.dialTracking(t, " OPTIN"), h.dialTracking(t, " OPTOUT NOLOOP")
 	in.want("GET 123:role:b", "2") // not kept
@@ -248,7 +212,7 @@ func TestTrackingOptions(t *testing.T) {
 		in.want("GET 123:role:b", "+QUEUED")
 		in.want("EXEC", "*[:3600000 2]")
 		out.want("GET 123:role:b", "2")
-		updates <- changeOf("role", "b")
+		node.Announce("123", "role", "b")
 		if got := in.reply() + out.reply(); got != invalidate("123:role:b")+invalidate("123:role:b") {
 			t.Errorf("got %s", got)
 		}
@@ -256,12 +220,12 @@ func TestTrackingOptions(t *testing.T) {
 
 	all := h.dialTracking(t, " BCAST PREFIX {123}:role: PREFIX 123:user:")
 	all.want("GET 123:role:b", "2") // so that the changes are followed
-	updates <- changeOf("config", "x")
-	updates <- changeOf("role", "never read")
+	node.Announce("123", "config", "x")
+	node.Announce("123", "role", "never read")
 	if got := all.reply(); got != invalidate("{123}:role:never read") {
 		t.Errorf("got %s", got)
 	}
-	updates <- &shard.Update{Reset: shard.ResetDoubt}
+	node.LoseEvent("123")
 	if got := all.reply(); got != ">[invalidate _]" {
 		t.Errorf("got %s", got)
 	}
@@ -271,35 +235,22 @@ func TestTrackingOptions(t *testing.T) {
 // After a watch has failed, the client drops its copies, and keeps no new ones until the next watch
 // has begun: nobody would tell it of a change between the two.
 func TestTrackingAfterFailedWatch(t *testing.T) {
-	h, node := serveFollowed(t, nil)
-	fail, begin := make(chan struct{}), make(chan struct{}, 1)
-	begin <- struct{}{}
-	node.OnWatch = func(ctx context.Context, _ []string, _ *shard.WatchPosition,
-		send func(*shard.Update) error) error {
-		<-begin
-		_ = send(&shard.Update{Proven: true})
-		select {
-		case <-fail:
-			return shard.ErrWatchLimit
-		case <-ctx.Done():
-			return ctx.Err()
+	synctest.Test(t, func(t *testing.T) {
+		h := serveInBubble(t, nil)
+		fill(h.node)
+		c := h.dialTracking(t, "")
+		c.want("GET 123:role:b", "2")
+		h.node.Drop("123")
+		c.wantPush(invalidate("123:role:b"))
+		for range 2 {
+			c.wantNoCopy("123:role:b", "2")
 		}
-	}
-	h.awaitFeed(t)
-	c := h.dialTracking(t, "")
-	c.want("GET 123:role:b", "2")
-	close(fail)
-	c.wantPush(invalidate("123:role:b"))
-	for range 2 {
-		c.wantNoCopy("123:role:b", "2")
-	}
-	close(begin)
+	})
 }
 
 // A message to a near cache never stands inside of a reply, also if a transaction waits.
 func TestInvalidationDuringTransaction(t *testing.T) {
 	h, node := serveFollowed(t, nil)
-	feed(node)
 	h.awaitFeed(t)
 	slow := fresh("5")
 	slow.Source = cache.SourceOrigin
@@ -330,14 +281,13 @@ func (c *client) wantPush(want string) {
 // A second CLIENT TRACKING ON keeps the tracked entries, as in Redis.
 func TestTrackingOnAgain(t *testing.T) {
 	h, node := serveFollowed(t, nil)
-	updates := feed(node)
 	h.awaitFeed(t)
 	c := h.dialTracking(t, "")
 	c.want("GET 123:role:b", "2")
 	c.want("CLIENT TRACKING ON", "+OK")
 	c.want("CLIENT TRACKING ON BCAST", "-ERR You can't switch BCAST mode on/off before disabling "+
 		"tracking for this client, and then re-enabling it with a different mode.")
-	updates <- changeOf("role", "b")
+	node.Announce("123", "role", "b")
 	c.wantPush(invalidate("123:role:b"))
 }
 
@@ -345,13 +295,12 @@ func TestTrackingOnAgain(t *testing.T) {
 func TestBroadcastOnce(t *testing.T) {
 	h, node := serveFollowed(t, nil)
 	node.Set("123", "config", "x", fresh("1"))
-	updates := feed(node)
 	h.awaitFeed(t)
 	c := h.dialTracking(t, " BCAST PREFIX 123:role:")
 	c.want("MGET 123:role:b 123:config:x", "*[2 1]")
-	updates <- changeOf("config", "x")
-	updates <- changeOf("role", "b")
-	updates <- changeOf("role", "c")
+	node.Announce("123", "config", "x")
+	node.Announce("123", "role", "b")
+	node.Announce("123", "role", "c")
 	c.wantPush(invalidate("123:role:b"))
 	c.wantPush(invalidate("123:role:c"))
 }
@@ -360,14 +309,13 @@ func TestBroadcastOnce(t *testing.T) {
 func TestTrackingFollowsTheToken(t *testing.T) {
 	tokens := &callers{tokens: map[string][]string{"": {"123"}, "two": {"acme"}}}
 	h, node := serveFollowed(t, func(c *rpc.Config) { c.Authenticate = tokens.authenticate })
-	updates := feed(node)
 	h.awaitFeed(t)
 	c, other := h.dialTracking(t, " BCAST PREFIX 123:"), h.dialTracking(t, " BCAST PREFIX 123:")
 	c.want("GET 123:role:b", "2")
 	c.want("AUTH two", "+OK")
 	c.wantPush(">[invalidate _]")
 	for _, key := range []string{"b", "c"} {
-		updates <- changeOf("role", key)
+		node.Announce("123", "role", key)
 		other.wantPush(invalidate("123:role:" + key))
 	}
 	c.want("PING", "+PONG")
@@ -375,8 +323,7 @@ func TestTrackingFollowsTheToken(t *testing.T) {
 
 // An invalidation does not wait for the end of a long pipeline.
 func TestInvalidationDuringPipeline(t *testing.T) {
-	h, node := serveFollowed(t, nil)
-	feed(node)
+	h, _ := serveFollowed(t, nil)
 	h.awaitFeed(t)
 	c := h.dialTracking(t, "")
 	c.want("GET 123:role:b", "2")
@@ -393,15 +340,14 @@ func TestInvalidationDuringPipeline(t *testing.T) {
 
 // At the limit of a node, the oldest entries go. The client that reads next keeps its own.
 func TestTrackedEntriesAreLimited(t *testing.T) {
-	node := &rpctest.Node{Clock: time.Hour}
-	feed(node)
+	node := rpctest.NewNode(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	handler := rpc.NewHandler(rpc.Config{
-		Node: node, Authenticate: auth.Anonymous, Name: "n1", ProofTTL: time.Hour,
-	})
+	cfg := handlertest.Config(node, "n1")
+	cfg.ProofTTL = time.Hour
+	handler := rpc.NewHandler(cfg)
 	s, limits := resp.New(l, handler.Redis(), nil), server.New(nil, nil, nil)
 	limits.ScaleLimits(func() float64 { return 1.0 / 4096 }) // room for about 150 entries
 	s.ShareLimits(limits)
@@ -423,7 +369,6 @@ func TestTrackedEntriesAreLimited(t *testing.T) {
 // An MGET that repeats a large value 1,000 times needs memory for one copy.
 func TestRepeatedValueIsNotCopied(t *testing.T) {
 	h, node := serveFollowed(t, nil)
-	feed(node)
 	h.awaitFeed(t)
 	node.Set("123", "role", "x", fresh(strings.Repeat("x", 30_000)))
 	for _, c := range []*client{h.dial(t), h.dialTracking(t, "")} {

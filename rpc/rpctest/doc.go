@@ -1,3 +1,4 @@
-// Package rpctest provides fakes for tests of rpc: a node that answers from a table, and a
-// network in memory that can fail.
+// Package rpctest is for Tenantry's own tests of rpc. It has a real [shard.Node] whose bus and
+// origin are in memory, and a network in memory that can fail. Both work in a bubble of
+// testing/synctest.
 package rpctest

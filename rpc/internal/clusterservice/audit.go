@@ -11,18 +11,17 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/request"
-	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
 )
 
 // Audit implements AuditService.
 type Audit struct {
 	cluster  *Service
-	auditor  *shard.Auditor // nil: unimplemented
+	auditor  *shard.Auditor
 	requests *request.Middleware
 }
 
-// NewAudit returns the service for the auditor of a node, which may be nil.
+// NewAudit returns the service for the auditor of a node.
 func NewAudit(cluster *Service, auditor *shard.Auditor, requests *request.Middleware) *Audit {
 	return &Audit{cluster: cluster, auditor: auditor, requests: requests}
 }
@@ -30,14 +29,7 @@ func NewAudit(cluster *Service, auditor *shard.Auditor, requests *request.Middle
 // admit checks a call about one tenant.
 func (s *Audit) admit(ctx context.Context, tenant string) error {
 	return cmp.Or(request.ValidateTenant("tenant", tenant),
-		request.AuthorizeTenant(ctx, tenant, auth.ScopeAdmin), s.implemented())
-}
-
-func (s *Audit) implemented() error {
-	if s.auditor == nil {
-		return request.Unimplemented("the audit")
-	}
-	return nil
+		request.AuthorizeTenant(ctx, tenant, auth.ScopeAdmin))
 }
 
 // owners returns the other nodes that answer for a tenant, and whether this one does.
@@ -67,7 +59,7 @@ func (s *Audit) GetAudit(ctx context.Context,
 		func(ctx context.Context, to shard.Peer) (*tenantryv1.AuditReport, error) {
 			res, err := s.cluster.clients.Audit(to).GetAudit(ctx, req)
 			if err != nil {
-				return missingReport(to.Name, err), nil
+				return missingReport(to.Name), nil
 			}
 			return res.GetReport(), nil
 		})
@@ -88,9 +80,9 @@ func (s *Audit) wantedTenants(ctx context.Context,
 		return auth.ParseTenants([]string{req.GetTenant()})
 	case caller.IsNode:
 		wanted, err := auth.ParseTenants(req.GetPatterns())
-		return wanted, cmp.Or(err, s.implemented())
+		return wanted, err
 	}
-	return caller.Tenants, s.implemented()
+	return caller.Tenants, nil
 }
 
 // CompareEntry compares an entry on every owner.
@@ -109,7 +101,7 @@ func (s *Audit) CompareEntry(ctx context.Context,
 		func(ctx context.Context, to shard.Peer) ([]*tenantryv1.Comparison, error) {
 			res, err := s.cluster.clients.Audit(to).CompareEntry(ctx, req)
 			if err != nil {
-				return []*tenantryv1.Comparison{{Node: to.Name, Error: peerProblem(err)}}, nil
+				return []*tenantryv1.Comparison{{Node: to.Name, Error: noAnswer}}, nil
 			}
 			return res.GetComparisons(), nil
 		})
@@ -141,13 +133,6 @@ func problem(err error) string {
 		return "origin reads failed: " + fault.Reason
 	}
 	return err.Error()
-}
-
-func peerProblem(err error) string {
-	if peers.LacksAudit(err) {
-		return "this version has no auditor"
-	}
-	return "no answer"
 }
 
 // InvalidateKind discards entries of a kind on every node that may hold the tenant.

@@ -116,7 +116,7 @@ func (s *Audit) auditThere(ctx context.Context, to shard.Peer, req *tenantryv1.A
 	defer silence.Stop()
 	stream, err := s.cluster.clients.Audit(to).AuditTenant(ctx, req)
 	if err != nil {
-		return missingReport(to.Name, err)
+		return missingReport(to.Name)
 	}
 	defer stream.Close()
 	for stream.Receive() {
@@ -126,5 +126,5 @@ func (s *Audit) auditThere(ctx context.Context, to shard.Peer, req *tenantryv1.A
 			return report
 		}
 	}
-	return missingReport(to.Name, stream.Err())
+	return missingReport(to.Name)
 }

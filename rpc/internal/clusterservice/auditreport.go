@@ -8,7 +8,6 @@ import (
 	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -35,11 +34,12 @@ func reportMessage(node string, r *shard.AuditReport) *tenantryv1.AuditReport {
 	return m
 }
 
+// noAnswer is the error of a node that has sent no result.
+const noAnswer = "no answer"
+
 // missingReport stands for a node that has sent no report.
-func missingReport(node string, err error) *tenantryv1.AuditReport {
-	return &tenantryv1.AuditReport{Nodes: []*tenantryv1.AuditCounts{
-		{Name: node, Error: peerProblem(err), Off: peers.LacksAudit(err)},
-	}}
+func missingReport(node string) *tenantryv1.AuditReport {
+	return &tenantryv1.AuditReport{Nodes: []*tenantryv1.AuditCounts{{Name: node, Error: noAnswer}}}
 }
 
 // sumReports adds up the reports of nodes.

@@ -29,11 +29,9 @@ func hideFaultTexts(ctx context.Context, faults []*tenantryv1.Fault) {
 
 // troubles returns the readiness of this node.
 func (s *Service) troubles(withDetails bool) (ready bool, reasons, degraded []string) {
-	switch {
-	case s.readiness == nil:
-	case withDetails:
+	if withDetails {
 		ready, reasons, degraded = s.readiness.Readiness()
-	default:
+	} else {
 		ready, reasons, degraded = s.readiness.PublicReadiness()
 	}
 	return ready, validTexts(reasons), validTexts(degraded)

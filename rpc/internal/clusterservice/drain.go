@@ -18,9 +18,6 @@ func (s *Service) Drain(ctx context.Context,
 	if name := req.GetNode(); name != "" && name != s.name {
 		return s.drainOther(ctx, req)
 	}
-	if s.drain == nil {
-		return nil, request.Unimplemented("draining")
-	}
 	s.drain()
 	return &tenantryv1.DrainResponse{
 		Node: s.name, RemainingTenants: uint64(s.node.Member().ActiveTenants),

@@ -33,9 +33,6 @@ func (s *Service) GetNode(ctx context.Context,
 				return c.GetNode(ctx, &tenantryv1.GetNodeRequest{Node: name, WithDetails: withDetails})
 			})
 	}
-	if s.describeNode == nil {
-		return nil, request.Unimplemented("GetNode")
-	}
 	res := s.describeNode()
 	res.Ready, res.Reasons, res.Degraded = s.troubles(withDetails)
 	return res, nil
@@ -64,8 +61,6 @@ func (s *Service) GetHistory(ctx context.Context,
 	}
 	var res *tenantryv1.GetHistoryResponse
 	switch name := req.GetNode(); {
-	case s.history == nil:
-		return nil, request.Unimplemented("GetHistory")
 	case request.IsForwarded(ctx) || name == s.name:
 		res = s.ownHistory(req)
 	case name != "":

@@ -10,7 +10,6 @@ import (
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/request"
-	"github.com/tenantry/tenantry/shard"
 )
 
 // Member is a node as this node sees it.
@@ -82,12 +81,9 @@ func (s *Service) aboutSelf(withDetails bool) *tenantryv1.Member {
 	self := s.node.Member()
 	m := &tenantryv1.Member{
 		ActiveTenants: uint64(self.ActiveTenants), LoadingTenants: uint64(self.LoadingTenants),
-		AdminAddress: s.adminAddress, Epoch: s.epoch(), Release: s.release,
+		AdminAddress: s.adminAddress, Epoch: s.epoch(), Release: s.release, Load: s.load(),
 	}
 	_, m.Reasons, m.Degraded = s.troubles(withDetails)
-	if s.load != nil {
-		m.Load = s.load()
-	}
 	return m
 }
 
@@ -108,18 +104,4 @@ func (s *Service) askMembers(ctx context.Context, withDetails bool) map[string]*
 		}
 	}
 	return known
-}
-
-// self completes the description of a node without a cluster.
-func (s *Service) self(self Member) Member {
-	m := s.node.Member()
-	self.Epoch, self.State, self.BusLive = s.epoch(), memberState(m.State), m.BusLive
-	return self
-}
-
-func memberState(s shard.MemberState) tenantryv1.Member_State {
-	return [...]tenantryv1.Member_State{
-		shard.Joining: tenantryv1.Member_STATE_JOINING, shard.Ready: tenantryv1.Member_STATE_READY,
-		shard.Leaving: tenantryv1.Member_STATE_DRAINING,
-	}[s]
 }

@@ -64,7 +64,7 @@ func (s *Service) currentRing(known uint64) (*tenantryv1.GetRingResponse, <-chan
 	case r != nil:
 		res.Epoch = r.Epoch()
 		if known != res.Epoch {
-			res.Ring = s.ringMessage(r, members)
+			res.Ring = ringMessage(r, members)
 		}
 	}
 	return res, changed
@@ -127,7 +127,7 @@ func (s *Service) sendRings(ctx context.Context, known uint64,
 	}
 }
 
-func (s *Service) ringMessage(r *ring.Ring, members []shard.Peer) *tenantryv1.Ring {
+func ringMessage(r *ring.Ring, members []shard.Peer) *tenantryv1.Ring {
 	settings := r.Settings()
 	m := &tenantryv1.Ring{
 		Epoch: r.Epoch(), Algorithm: r.Algorithm(), VirtualNodes: uint32(settings.VirtualNodes),
@@ -137,10 +137,8 @@ func (s *Service) ringMessage(r *ring.Ring, members []shard.Peer) *tenantryv1.Ri
 	for i := range members {
 		m.Members = append(m.Members, &tenantryv1.RingMember{
 			Name: members[i].Name, Zone: members[i].Zone, RpcAddress: hostOf(members[i].URL),
+			ProcessId: new(members[i].ProcessID),
 		})
-		if s.showsIDs {
-			m.Members[i].ProcessId = new(members[i].ProcessID)
-		}
 	}
 	return m
 }

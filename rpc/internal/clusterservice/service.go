@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/peers"
@@ -60,42 +59,37 @@ type readiness interface {
 	PublicReadiness() (ready bool, reasons, degraded []string)
 }
 
-// Config configures the service. Node, Name and Epoch are required.
+// Config configures the service.
 type Config struct {
 	Node  Node
 	Name  string
 	Epoch func() uint64
-	// Readiness tells the troubles of this node. Default: unknown.
+	// Readiness tells the troubles of this node.
 	Readiness readiness
-	// Release is the release of the binary. Default: unknown.
+	// Release is the release of the binary.
 	Release string
-	// Members returns the members of the cluster. Default: only Self.
+	// Members returns the members of the cluster.
 	Members func() []Member
-	// Self describes this node if it has no cluster.
-	Self Member
-	// ShowsIDs adds the process IDs to the ring.
-	ShowsIDs bool
 	// Replica shows a ring without members.
 	Replica bool
-	// Drain makes this node leave, and returns at once. Default: the node cannot drain.
+	// Drain makes this node leave, and returns at once.
 	Drain func()
-	// Peers calls the other nodes. Default: this node is alone.
+	// Peers calls the other nodes. It is nil if this node is alone.
 	Peers *peers.Peers
 	// Middleware checks the callers of streams.
 	Middleware *request.Middleware
-	// TenantRate returns the limit of a tenant's requests. Default: no limits.
+	// TenantRate returns the limit of a tenant's requests.
 	TenantRate request.RateLimit
-	// AdminAddress is host:port of the admin port. Default: unknown.
+	// AdminAddress is host:port of the admin port.
 	AdminAddress string
 	// Describe returns the state of this node, and History its last hour, with at most the given
-	// number of samples. 0 means all, and -1 none. The caller may change both. Default:
-	// unimplemented.
+	// number of samples. 0 means all, and -1 none. The caller may change both.
 	Describe func() *tenantryv1.GetNodeResponse
 	History  func(samples int) *tenantryv1.GetHistoryResponse
-	// Load returns the work of this node at the origin. Default: unknown.
+	// Load returns the work of this node at the origin.
 	Load func() *tenantryv1.NodeLoad
 	// ForgetCopies ends some copies of the hot cache, or without keys all of the tenant. It follows
-	// each repair, because the feed may bring that only after the operator's next read. Default: none.
+	// each repair, because the feed may bring that only after the operator's next read.
 	ForgetCopies func(tenant string, keys ...request.Key)
 }
 
@@ -104,27 +98,24 @@ type Config struct {
 // has only the tenants that its caller may access. A call from another node concerns only
 // this node.
 type Service struct {
-	tenantryv1connect.UnimplementedClusterServiceHandler
-
 	node    Node
 	name    string
 	epoch   func() uint64
 	members func() []Member
-	drain   func()                                          // nil: this node cannot drain
+	drain   func()
 	clients clusterClients                                  // nil: there are no other nodes
 	asked   map[bool]*shared[map[string]*tenantryv1.Member] // by whether they have details
 	tops    [shard.ByTrouble + 1]shared[[]shard.Summary]
 
 	middleware   *request.Middleware
-	tenantRate   request.RateLimit // nil: no limits
+	tenantRate   request.RateLimit
 	adminAddress string
 	release      string
-	readiness    readiness // nil: unknown
-	showsIDs     bool
+	readiness    readiness
 	isReplica    bool
-	describeNode func() *tenantryv1.GetNodeResponse               // nil: unimplemented
-	history      func(samples int) *tenantryv1.GetHistoryResponse // nil: unimplemented
-	load         func() *tenantryv1.NodeLoad                      // nil: unknown
+	describeNode func() *tenantryv1.GetNodeResponse
+	history      func(samples int) *tenantryv1.GetHistoryResponse
+	load         func() *tenantryv1.NodeLoad
 	forgetCopies func(tenant string, keys ...request.Key)
 }
 
@@ -133,19 +124,13 @@ func New(cfg Config) *Service {
 	s := &Service{
 		node: cfg.Node, name: cfg.Name, epoch: cfg.Epoch, members: cfg.Members, drain: cfg.Drain,
 		tenantRate: cfg.TenantRate, adminAddress: cfg.AdminAddress, describeNode: cfg.Describe,
-		history: cfg.History, load: cfg.Load, middleware: cfg.Middleware, showsIDs: cfg.ShowsIDs,
+		history: cfg.History, load: cfg.Load, middleware: cfg.Middleware,
 		isReplica: cfg.Replica, release: cfg.Release, readiness: cfg.Readiness,
 		forgetCopies: cfg.ForgetCopies,
 		asked:        map[bool]*shared[map[string]*tenantryv1.Member]{false: {}, true: {}},
 	}
-	if s.forgetCopies == nil {
-		s.forgetCopies = func(string, ...request.Key) {}
-	}
 	if cfg.Peers != nil {
 		s.clients = cfg.Peers
-	}
-	if s.members == nil {
-		s.members = func() []Member { return []Member{s.self(cfg.Self)} }
 	}
 	return s
 }

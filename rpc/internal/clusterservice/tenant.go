@@ -231,10 +231,8 @@ func (s *Service) tenantMessage(d *shard.Description) *tenantryv1.GetTenantRespo
 		Evictions: d.Stats.Evictions, OriginRequests: d.Stats.OriginRequests, Watches: uint32(d.Watches),
 		CacheStats: cacheStats(d), Channels: d.Channels, Load: loadMessage(&d.Load),
 	}
-	if s.tenantRate != nil {
-		perSecond, _ := s.tenantRate(d.Name)
-		m.RequestsPerSecondLimit = uint32(perSecond)
-	}
+	perSecond, _ := s.tenantRate(d.Name)
+	m.RequestsPerSecondLimit = uint32(perSecond)
 	if d.State != shard.Cold {
 		m.InState, m.Idle = duration(d.InState), duration(d.Idle)
 	}

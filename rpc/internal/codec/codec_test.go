@@ -31,7 +31,7 @@ func TestMarshalMatchesProtobuf(t *testing.T) {
 		peer := &tenantryv1.PeerServiceGetResponse{Node: batch.GetNode(), Epoch: batch.GetEpoch()}
 		for _, r := range append(batch.GetResults(), nil) {
 			peer.Results = append(peer.Results, &tenantryv1.PeerResult{
-				Result: r, Deferred: rapid.Bool().Draw(t, "deferred"), Owner: rapid.Bool().Draw(t, "owner"),
+				Result: r, Deferred: rapid.Bool().Draw(t, "deferred"), StandsIn: rapid.Bool().Draw(t, "stands in"),
 			})
 		}
 		for _, m := range []proto.Message{batch, get, peer, drawPeerRequest(t)} {
@@ -183,7 +183,7 @@ func peerResponses() []*tenantryv1.PeerServiceGetResponse {
 	var all []*tenantryv1.PeerServiceGetResponse
 	for _, results := range [][]*tenantryv1.PeerResult{
 		{}, {{Result: full}}, {{Result: named}}, {{}, {}, {}, {}},
-		{{Result: full, Owner: true}, {Result: absent}, {Deferred: true}},
+		{{Result: full, StandsIn: true}, {Result: absent}, {Deferred: true}},
 	} {
 		all = append(all, &tenantryv1.PeerServiceGetResponse{Node: "o1", Epoch: 7, Results: results})
 	}

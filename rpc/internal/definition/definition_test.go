@@ -37,7 +37,6 @@ func TestDecisionsCoverEachSettingAndOnlyTheirKinds(t *testing.T) {
 		}
 		last = hash
 	}
-	check("untold", false)
 	kinds = shard.NewDefinitions([]*cache.Kind{{Name: "role", Definition: 10}})
 	check("told", true)
 	kinds = shard.NewDefinitions([]*cache.Kind{{Name: "role", Definition: 11}})

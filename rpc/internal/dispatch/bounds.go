@@ -95,7 +95,6 @@ func (b *Bounds) toPeer(read *tenantryv1.PeerRead) {
 	}
 	if b.IsCurrent() {
 		read.Current = &tenantryv1.PeerCurrent{MaxAge: read.GetMaxAge()}
-		read.MaxAge = durationpb.New(0) // for a node that does not know Current
 	}
 	mayNeedProof := b.IsCurrent() || b.decision
 	if mayNeedProof && !b.arrival.IsZero() {

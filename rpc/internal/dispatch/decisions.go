@@ -78,7 +78,7 @@ func AwaitVerdict(ctx context.Context, sent Sent,
 		return nil, c, request.FromBatch(e)
 	}
 	f := a.Result.GetFreshness()
-	if err := markCurrent(f, b); err != nil {
+	if err := checkCurrent(f, b); err != nil {
 		return nil, c, err
 	}
 	return a.Verdict, CombinedFreshness{

@@ -12,11 +12,7 @@ import (
 
 	"github.com/tenantry/tenantry/rpc/internal/limit"
 	"github.com/tenantry/tenantry/rpc/internal/request"
-	"github.com/tenantry/tenantry/rpc/peers"
 )
-
-// Responses is the response budget under the name that the exported resp.Services has for it.
-type Responses struct{ *limit.Responses }
 
 // Batch names the entries of [Dispatcher.ReadMany].
 type Batch struct {
@@ -60,9 +56,6 @@ func (d *Dispatcher) ReadMany(ctx context.Context, b Batch) ([]Item, error) {
 	if local {
 		Parallel(ctx, b.Tenant, b.Len, func(i int) { m.read(ctx, i, Sent{}) })
 	} else {
-		// The reads share calls to an owner. But so many would time out in its queue for the origin.
-		// The bound of all batches takes the place of this one, if there is one.
-		ctx = peers.LimitWaits(ctx, maxParallel)
 		m.readInHops(ctx)
 	}
 	if err := m.tooLarge.Load(); err != nil {

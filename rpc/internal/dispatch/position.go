@@ -11,8 +11,7 @@ import (
 //
 //	format (1) | history (8) | kinds (3) | change (5) | mark (8)
 //
-// Kinds is the start of the hash of all kinds. Releases before 0.4.0 have a change of 8 bytes. So
-// they write 0 there, and they ignore it in the position of another node.
+// Kinds is the start of the hash of all kinds.
 const (
 	positionFormat = 1
 	positionSize   = 1 + 3*8
@@ -37,7 +36,7 @@ func decodePosition(b []byte, kinds definition.Hash) *shard.WatchPosition {
 		return p
 	}
 	kindsAndChange := binary.BigEndian.Uint64(b[9:])
-	if definition.Hash(kindsAndChange &^ changeMask).Conflicts(kinds &^ changeMask) {
+	if definition.Hash(kindsAndChange&^changeMask) != kinds&^changeMask {
 		return p
 	}
 	p.History = binary.BigEndian.Uint64(b[1:])

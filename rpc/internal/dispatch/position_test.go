@@ -15,7 +15,7 @@ func TestPositionNeedsTheSameKinds(t *testing.T) {
 		from, to definition.Hash
 		want     shard.WatchPosition
 	}{
-		{a, a, p}, {definition.Untold, a, p}, {a, definition.Untold, p}, {a, b, shard.WatchPosition{}},
+		{a, a, p}, {a, b, shard.WatchPosition{}},
 	} {
 		if got := decodePosition(encodePosition(&p, test.from), test.to); *got != test.want {
 			t.Errorf("from %x to %x: got %v, want %v", test.from, test.to, *got, test.want)

@@ -15,12 +15,6 @@ import (
 // This file decides for hot tenants of other nodes (C17). A question that lacks a copy goes to an
 // owner, together with the reads of its missing inputs.
 
-// SetCopies gives the service a hot cache. Call it before the first decision.
-func (s *Service) SetCopies(copies *hot.Store) {
-	s.copies = copies
-	s.unaudited = s.dispatcher.WithAudit(nil)
-}
-
 // readerFor returns the copies of a question's tenant, or nil if they may not answer it.
 func (s *Service) readerFor(q *Question) *hot.Reader {
 	if q.Bounds.LimitsAge() {

@@ -13,7 +13,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 )
 
-// LogConfig configures a log. The zero value writes nothing.
+// LogConfig configures a log.
 type LogConfig struct {
 	// Level returns "none", "refused" (everything but a yes), or "all". It is called for each
 	// decision.
@@ -50,9 +50,6 @@ type draft struct {
 func NewLog(cfg LogConfig, node string, reg prometheus.Registerer) *Log {
 	if cfg.Format == nil {
 		cfg.Format = decisionlog.AppendJSON
-	}
-	if cfg.Level == nil || cfg.Writer == nil {
-		cfg.Level = func() string { return "none" }
 	}
 	decisions := promauto.With(reg).NewCounterVec(prometheus.CounterOpts{
 		Name: "tenantry_decisions_total",

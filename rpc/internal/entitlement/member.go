@@ -31,7 +31,7 @@ func (s *Service) EnforceMembership(ctx context.Context, q *Question) (Decision,
 	if err != nil {
 		return d, err
 	}
-	// A former member learns no more than a stranger. An owner of 0.3.0 sends all reasons for both.
+	// A former member learns no more than a stranger.
 	if d.Text(decision.UserUnknown) != "" || d.Text(decision.UserInactive) != "" {
 		d.Verdict = decision.Verdict{Reasons: d.Reasons[:1], Roles: d.Roles} // only the log has roles
 		return d, nil

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
-	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/rpc/internal/decisionlog"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
@@ -17,8 +16,6 @@ import (
 
 // Service answers from the entries of the crm preset.
 type Service struct {
-	tenantryv1connect.UnimplementedEntitlementServiceHandler
-
 	dispatcher  *dispatch.Dispatcher
 	names       request.Names
 	settings    func() decision.Settings
@@ -26,22 +23,30 @@ type Service struct {
 	secondTries secondTries
 	log         *Log
 
-	copies *hot.Store // nil: the node forwards each decision
+	copies *hot.Store
 	// unaudited counts the answers from copies. Their owners audit them.
 	unaudited *dispatch.Dispatcher
 }
 
-// New returns the service of a node. It calls settings for each decision.
-func New(d *dispatch.Dispatcher, names request.Names, settings func() decision.Settings,
-	reg prometheus.Registerer) *Service {
-	return &Service{
-		dispatcher: d, names: names, settings: settings, strangers: newStrangers(),
-		secondTries: newSecondTries(reg), log: NewLog(LogConfig{}, "", nil),
-	}
+// Config configures a [Service].
+type Config struct {
+	Dispatcher *dispatch.Dispatcher
+	Names      request.Names
+	// Settings is called for each decision.
+	Settings   func() decision.Settings
+	Log        *Log
+	Copies     *hot.Store
+	Registerer prometheus.Registerer
 }
 
-// SetLog sets the log of decisions. Call it before the first one.
-func (s *Service) SetLog(log *Log) { s.log = log }
+// New returns the service of a node.
+func New(cfg Config) *Service {
+	return &Service{
+		dispatcher: cfg.Dispatcher, names: cfg.Names, settings: cfg.Settings, log: cfg.Log,
+		strangers: newStrangers(), secondTries: newSecondTries(cfg.Registerer),
+		copies: cfg.Copies, unaudited: cfg.Dispatcher.WithAudit(nil),
+	}
+}
 
 // boundedRequest is a request for one or many decisions.
 type boundedRequest interface {

@@ -117,7 +117,7 @@ func (h *Hub) Follow(tenant string) *Feed {
 		}
 		f = &Feed{
 			hub: h, tenant: strings.Clone(tenant), ready: make(chan struct{}), created: now,
-			followers: make(map[Follower]struct{}),
+			followers: make(map[Follower]Keeper),
 		}
 		h.feeds[f.tenant] = f
 		f.attach(now)

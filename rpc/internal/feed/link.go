@@ -37,8 +37,7 @@ type placement struct {
 }
 
 // attach starts a watch at the next node that may have the tenant. After the last one, the copies
-// go, and the feed waits for the next check. Nodes up to 0.7.0 report a drop as a move, so it shows
-// only here, or in the reset of a new activation.
+// go, and the feed waits for the next check.
 func (f *Feed) attach(now time.Time) {
 	for _, at := range f.hub.cfg.Dispatcher.Watches().Holders(f.tenant) {
 		if !slices.Contains(f.tried, at.ID) {

@@ -64,7 +64,6 @@ type Reader struct {
 }
 
 // Reader returns a reader, or nil unless the tenant is hot and its copies count at the given time.
-// The store may be nil.
 func (s *Store) Reader(tenant string, now time.Time) *Reader {
 	t := s.proven(tenant, now)
 	if t == nil {

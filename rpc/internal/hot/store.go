@@ -80,21 +80,18 @@ func New(cfg Config) *Store {
 	return s
 }
 
-// hot returns a hot tenant, or nil. The store may be nil.
+// hot returns a hot tenant, or nil.
 func (s *Store) hot(tenant string) *Tenant {
-	if s == nil {
-		return nil
-	}
 	t, _ := s.byName.Load(tenant)
 	return t
 }
 
 // CountForward counts a decision that went to an owner. Only a yes that copies could have given
-// heats a tenant, so strangers cannot. The store may be nil.
+// heats a tenant, so strangers cannot.
 func (s *Store) CountForward(tenant string, heats bool) {
 	if t := s.hot(tenant); t != nil {
 		t.decisions.forwards.Add(1)
-	} else if heats && s != nil && s.budget() > 0 {
+	} else if heats && s.budget() > 0 {
 		s.warm(tenant)
 	}
 }

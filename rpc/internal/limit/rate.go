@@ -72,9 +72,6 @@ func newUsages() *xsync.Map[string, *usage] { return xsync.NewMap[string, *usage
 
 // Limits reports whether a tenant has a limit.
 func (r *Rates) Limits(tenant string) bool {
-	if r == nil {
-		return false
-	}
 	perSecond, _ := r.limit(tenant)
 	return perSecond > 0
 }
@@ -82,9 +79,6 @@ func (r *Rates) Limits(tenant string) bool {
 // Take counts n requests of a tenant, or returns an error. A batch with more items than the burst
 // needs the whole burst, and then the tenant waits longer.
 func (r *Rates) Take(tenant string, n int) error {
-	if r == nil {
-		return nil
-	}
 	perSecond, burst := r.limit(tenant)
 	if perSecond <= 0 {
 		return nil

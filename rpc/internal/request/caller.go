@@ -76,18 +76,6 @@ func AuthorizeOperator(ctx context.Context) error {
 	return err
 }
 
-// peerSecrets are the secrets that other nodes may send. Without any, there are no other
-// nodes.
-type peerSecrets []string
-
-func (s peerSecrets) contains(sent string) bool {
-	found := 0
-	for _, secret := range s {
-		found |= subtle.ConstantTimeCompare([]byte(secret), []byte(sent))
-	}
-	return found == 1 && sent != ""
-}
-
 // Identify authenticates a request and returns a context with its caller. Other nodes send a
 // secret. They have authorized their own callers, so they may access all tenants. A request
 // with a wrong secret, or over a wrong connection, is refused, even if it has other valid
@@ -97,7 +85,8 @@ func (m *Middleware) Identify(ctx context.Context, header http.Header) (context.
 	if sent == "" {
 		return Identify(ctx, m.authenticate, header)
 	}
-	if !m.secrets.contains(sent) || m.AcceptPeer != nil && !m.AcceptPeer(ctx) {
+	isSecret := subtle.ConstantTimeCompare([]byte(sent), []byte(m.secret)) == 1
+	if !isSecret || !m.AcceptPeer(ctx) {
 		return nil, Unauthenticated(nil)
 	}
 	server.Trust(ctx)

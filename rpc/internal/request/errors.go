@@ -41,7 +41,7 @@ type Error struct {
 	// Freshness of an absent item, or nil.
 	Freshness *tenantryv1.Freshness
 	// Knowledge says whether the node fails because it knows of a change. Nil: the error has nothing
-	// to do with the origin, or comes from an older node.
+	// to do with the origin.
 	Knowledge *tenantryv1.Knowledge
 	// Cause is for logs and for errors.Is. Callers never see it. It may be nil.
 	Cause error

@@ -21,20 +21,21 @@ type Middleware struct {
 	Tracer trace.Tracer
 	// Names folds the tenants and keys of requests.
 	Names Names
-	// AcceptPeer reports whether another node may call over the connection of a request. Nil: always.
+	// AcceptPeer reports whether another node may call over the connection of a request.
 	AcceptPeer func(context.Context) bool
 
 	authenticate auth.Authenticate
-	secrets      peerSecrets
+	secret       string
 	metrics      *metrics
 	log          *slog.Logger
 }
 
-// NewMiddleware returns the middleware of a node. Secrets authenticate other nodes.
-func NewMiddleware(authenticate auth.Authenticate, secrets []string, reg prometheus.Registerer,
+// NewMiddleware returns the middleware of a node. The secret authenticates other nodes. Without
+// one, there are none.
+func NewMiddleware(authenticate auth.Authenticate, secret string, reg prometheus.Registerer,
 	log *slog.Logger) *Middleware {
 	return &Middleware{
-		authenticate: authenticate, secrets: secrets, metrics: newMetrics(reg), log: log,
+		authenticate: authenticate, secret: secret, metrics: newMetrics(reg), log: log,
 	}
 }
 

@@ -97,7 +97,7 @@ func (n *Names) foldMessage(message any) {
 		for _, item := range m.Items {
 			item.Key = n.Item(item.Kind, item.Key)
 		}
-	case peerReads: // an older node may not fold yet
+	case peerReads: // their node may have folded them before a reload
 		for _, read := range m.GetReads() {
 			n.foldMessage(read)
 		}

@@ -24,7 +24,7 @@ func TestRecheckDoesNotShareTheHeader(t *testing.T) {
 			seen <- h
 			return nil, auth.ErrUnknown
 		}
-		m := NewMiddleware(refuseLate, nil, nil, slog.New(slog.DiscardHandler))
+		m := NewMiddleware(refuseLate, "", nil, slog.New(slog.DiscardHandler))
 		stream := Stream[int]{Produce: func(context.Context, func(int) error) error {
 			time.Sleep(recheckInterval + time.Second)
 			return nil

@@ -60,9 +60,6 @@ var errProxyTimeout = errors.New("the origin's answer did not end in time")
 // handleProxy adds a route that sends its requests to the origin.
 func (h *Handler) handleProxy(pattern, kind string) {
 	h.handle(pattern, func(ctx context.Context, r *http.Request, args []string) (response, error) {
-		if h.proxy == nil {
-			return nil, request.Unimplemented(pattern)
-		}
 		tenant, err := h.tenantOf(ctx, r)
 		if err != nil {
 			return nil, err

@@ -14,7 +14,7 @@ func TestReferenceHasRoutes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range New(request.NewMiddleware(nil, nil, nil, nil), nil, nil, nil, "").routes {
+	for _, r := range New(request.NewMiddleware(nil, "", nil, nil), nil, nil, nil, "").routes {
 		path := r.verbs[0] + " /" + strings.Join(r.pattern, "/")
 		if !strings.Contains(string(page), path) {
 			t.Errorf("docs/api.md has no %q", path)

@@ -50,7 +50,7 @@ func (s *session) follow(tenant string, now time.Time) (_ *follower, isNew bool)
 		}
 		s.followed.Add(1)
 		s.tenants[tenant] = f
-		f.feed.Add(f)
+		f.feed.AddKeeper(f)
 	}
 	f.extend(now.Add(feed.ReadTimeout))
 	return f, f.feed.IsNew()

@@ -9,7 +9,6 @@ import (
 	"github.com/tenantry/tenantry/cache/wakeup"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
-	"github.com/tenantry/tenantry/rpc/internal/feed"
 )
 
 const (
@@ -21,8 +20,6 @@ const (
 	// digestsPerCopy limits a renewal by the copies that it may prolong. Beyond it, reads are cheaper.
 	digestsPerCopy = 2048
 )
-
-var _ feed.Keeper = (*follower)(nil)
 
 // refill says when a client gets all inputs of a tenant.
 type refill struct {

@@ -86,9 +86,14 @@ func currentMutations() []mutation {
 			}},
 		},
 		{
-			"current-older-owner", "C16: an older owner gets a maximum age of 0",
-			[]edit{skip(boundsFile, "read.MaxAge = durationpb.New(0)")},
-			unitTest{"rpc", "TestCurrentAtAnOlderOwner"},
+			"current-owner-ignores", "C16: an owner's answer that is not current is an error",
+			[]edit{never("rpc/internal/dispatch/owners.go", "b.IsCurrent() && !isCurrent")},
+			unitTest{"rpc", "TestOwnersAnswerMustSayThatItIsCurrent"},
+		},
+		{
+			"old-node", "Upgrades: no answer of a node that is too old counts",
+			[]edit{never("rpc/peers/age.go", `isAnswer && res.Header.Get(ProcessHeader) == ""`)},
+			unitTest{"rpc", "TestBetterAnswer"},
 		},
 		{
 			"current-ignored", "Libraries: an answer that is not current is an error",

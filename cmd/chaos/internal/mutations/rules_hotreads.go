@@ -66,7 +66,7 @@ func hotReadMutations() []mutation {
 		},
 		{
 			"copy-after-repair", "C17: an operator's repair ends the copies at the node that was asked",
-			[]edit{always("rpc/internal/clusterservice/service.go", "s.forgetCopies == nil")},
+			[]edit{skip("rpc/internal/dispatch/copies.go", "d.copies.Forget(tenant, keys...)")},
 			inNodes("TestRepairEndsACopy"),
 		},
 		{

@@ -1,7 +1,6 @@
 package workload_test
 
 import (
-	"context"
 	"errors"
 	"net"
 	"sync"
@@ -13,10 +12,9 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc"
-	"github.com/tenantry/tenantry/rpc/auth"
+	"github.com/tenantry/tenantry/rpc/handlertest"
 	"github.com/tenantry/tenantry/rpc/resp"
 	"github.com/tenantry/tenantry/rpc/rpctest"
-	"github.com/tenantry/tenantry/shard"
 )
 
 // The checker takes each copy for FRESH. These tests show that the real libraries keep no others.
@@ -24,15 +22,7 @@ import (
 // serveNotFresh serves the fresh entry 123:role:b, and the named ones that are not fresh, or that
 // are fresh only at the moment of the read.
 func serveNotFresh(t *testing.T) (address string, names []string) {
-	node := &rpctest.Node{Clock: time.Hour}
-	proven := make(chan struct{})
-	node.OnWatch = func(ctx context.Context, _ []string, _ *shard.WatchPosition,
-		send func(*shard.Update) error) error {
-		_ = send(&shard.Update{Proven: true})
-		close(proven)
-		<-ctx.Done()
-		return ctx.Err()
-	}
+	node := rpctest.NewNode(t)
 	node.Set("123", "role", "b", cache.Answer{Value: []byte("2"), TTL: time.Hour})
 	for key, a := range map[string]cache.Answer{
 		"provisional":         {State: cache.Provisional, Value: []byte("1")},
@@ -51,22 +41,24 @@ func serveNotFresh(t *testing.T) (address string, names []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	handler := rpc.NewHandler(rpc.Config{
-		Node: node, Authenticate: auth.Anonymous, Name: "n1",
-		ProofTTL: time.Hour, // a busy machine loses no proof
-	})
+	cfg := handlertest.Config(node, "n1")
+	cfg.ProofTTL = time.Hour // a busy machine loses no proof
+	handler := rpc.NewHandler(cfg)
 	var running sync.WaitGroup
 	running.Go(func() { _ = resp.New(l, handler.Redis(), nil).Run(t.Context()) })
 	t.Cleanup(running.Wait)
 
 	// Clients may keep values once the node follows the tenant.
-	c := redis.NewClient(&redis.Options{Addr: l.Addr().String(), ReadTimeout: time.Minute})
+	c := redis.NewClient(&redis.Options{
+		Addr: l.Addr().String(), ReadTimeout: time.Minute,
+		ClientSideCacheConfig: new(redis.ClientSideCacheConfig),
+	})
 	t.Cleanup(func() { _ = c.Close() })
-	err = c.Do(t.Context(), "CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "123:").Err()
-	if err != nil {
-		t.Fatal(err)
+	for c.CSCStats().Hits == 0 {
+		if err := c.Get(t.Context(), "123:role:b").Err(); err != nil {
+			t.Fatal(err)
+		}
 	}
-	<-proven
 	return l.Addr().String(), names
 }
 

@@ -22,10 +22,6 @@ import (
 
 func (n *testNode) hideAuditService(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if n.lacksAuditService.Load() && strings.HasPrefix(r.URL.Path, "/tenantry.v1.AuditService/") {
-			http.NotFound(w, r)
-			return
-		}
 		if n.refusesAudit.Load() && strings.HasPrefix(r.URL.Path, "/tenantry.v1.AuditService/") {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
@@ -66,11 +62,10 @@ func (c *testCluster) cost(n *testNode, tenant string) string {
 
 // Only forwarded reads reach the primary, and none the second owner.
 func TestAuditHealsEveryOwner(t *testing.T) {
-	for _, name := range []string{"same version", "without AuditService", "frozen for a while"} {
+	for _, name := range []string{"same version", "frozen for a while"} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 3, func(c *testCluster) {
 				second, primary, front := c.nodes[0], c.nodes[1], c.nodes[2]
-				second.lacksAuditService.Store(name == "without AuditService")
 				tenant := c.ownedBy(primary, second)
 				c.origin.change(tenant)
 				if name == "frozen for a while" {

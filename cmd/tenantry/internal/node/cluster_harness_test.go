@@ -76,9 +76,7 @@ type testNode struct {
 	logs   *LogBuffer
 	stop   context.CancelFunc // acts as SIGTERM
 	ended  chan struct{}
-	// lacksAuditService makes the node answer as an older release does.
-	lacksAuditService atomic.Bool
-	// refusesAudit makes those calls fail.
+	// refusesAudit makes the calls of AuditService fail.
 	refusesAudit atomic.Bool
 	mustHandOver atomic.Bool
 	peerDelay    atomic.Int64 // see delayPeers

@@ -21,7 +21,7 @@ import (
 )
 
 // A starting node tests its origin with items that the ready members hold, so that it invents no
-// tenant and no key. This file asks the members, only with calls that nodes of 0.7.0 answer too.
+// tenant and no key. This file asks the members.
 
 const (
 	// surveyedTenants is the number of tenants that all members together describe, unless that leaves
@@ -111,7 +111,7 @@ func silenceOf(other shard.Peer, err error) error {
 	}
 	switch connect.CodeOf(err) {
 	case connect.CodeUnauthenticated, connect.CodePermissionDenied, connect.CodeFailedPrecondition,
-		connect.CodeUnimplemented, connect.CodeNotFound:
+		connect.CodeNotFound:
 		return nil
 	}
 	return fmt.Errorf("node %s does not answer", other.Name)

@@ -139,7 +139,7 @@ func cannotRead(k *kinds.Kind, other shard.Peer, failure error) error {
 }
 
 // canRead reports whether a member can read a kind that fails on this node. An error means that
-// this is unknown. Nodes of 0.4.0 answer these questions too.
+// this is unknown.
 func (n *Node) canRead(ctx context.Context, other shard.Peer, k *kinds.Kind,
 	failure error) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)

@@ -53,12 +53,10 @@ func (r *replica) leave(ctx context.Context) {
 	}
 }
 
-// introduce sets no secret, so the handler admits no other node.
-func (r *replica) introduce(c *rpc.Config) {
-	c.Replica = true
+func (r *replica) introduce(c *rpc.Config) (address string) {
 	c.Members = r.list
-	c.Address = r.self.Address
-	c.ProcessID = rand.Text()
+	c.Process.ID = rand.Text()
+	return r.self.Address
 }
 
 // list returns the replica as the only member.

@@ -159,11 +159,12 @@ func (n *Node) apply(s *settings) {
 }
 
 // activeStatuses returns the statuses of users who may run operations.
-func (n *Node) activeStatuses() []string { return n.settings.Load().cfg.Kinds.ActiveStatuses }
-
-func (n *Node) decisionOptions() rpc.DecisionOptions { return n.settings.Load().decisions }
-
-func (n *Node) confirmsNo() bool { return n.settings.Load().cfg.Decisions.ConfirmNo }
+func (n *Node) decisionSettings() rpc.DecisionSettings {
+	s := n.settings.Load()
+	return rpc.DecisionSettings{
+		Active: s.cfg.Kinds.ActiveStatuses, ConfirmNo: s.cfg.Decisions.ConfirmNo, Options: s.decisions,
+	}
+}
 
 // kindsOfTopic is [kinds.Set.KindsOfTopic] for the kinds in force.
 func (n *Node) kindsOfTopic(topic string) []string {

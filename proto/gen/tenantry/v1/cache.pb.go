@@ -35,8 +35,7 @@ const (
 	WatchResponse_Change_EFFECT_REMOVED WatchResponse_Change_Effect = 3
 	// The origin confirmed an earlier provisional value.
 	WatchResponse_Change_EFFECT_CONFIRMED WatchResponse_Change_Effect = 4
-	// Only for nodes, with `evictions`: the item has not changed, but the node has
-	// evicted its entry.
+	// Only for nodes: the item has not changed, but the node has evicted its entry.
 	WatchResponse_Change_EFFECT_EVICTED WatchResponse_Change_Effect = 5
 )
 
@@ -740,7 +739,7 @@ type WatchRequest struct {
 	Position []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
 	// Omit the values of changes.
 	KeysOnly bool `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
-	// Only for nodes: also report evicted entries, for the near caches of their clients.
+	// Only for nodes, which ignore it.
 	Evictions bool `protobuf:"varint,5,opt,name=evictions,proto3" json:"evictions,omitempty"`
 	// Only for nodes: a hash of the definitions of the watched kinds. The watch
 	// runs only while both nodes have the same one.

@@ -87,14 +87,12 @@ type FollowCommand struct {
 	// The new watch also gets renewals.
 	Renewals bool `protobuf:"varint,4,opt,name=renewals,proto3" json:"renewals,omitempty"`
 	// Asks the watch with this ID for the inputs of decisions, once their lists are
-	// loaded. The other fields are empty, so releases before 0.4.0 do nothing.
+	// loaded. The other fields are empty.
 	InputsOf uint64 `protobuf:"varint,5,opt,name=inputs_of,json=inputsOf,proto3" json:"inputs_of,omitempty"`
 	// The new watch serves the caller's hot cache, which reports its reads. So the watch
 	// itself is no use of the tenant: it activates none, and counts against no limit.
-	// Releases up to 0.6.0 ignore it.
 	ReportsReads bool `protobuf:"varint,6,opt,name=reports_reads,json=reportsReads,proto3" json:"reports_reads,omitempty"`
-	// The watch whose copies have served the reads. The other fields are empty, so
-	// releases up to 0.6.0 do nothing.
+	// The watch whose copies have served the reads. The other fields are empty.
 	ReadsOf       uint64         `protobuf:"varint,7,opt,name=reads_of,json=readsOf,proto3" json:"reads_of,omitempty"`
 	Reads         []*FollowReads `protobuf:"bytes,8,rep,name=reads,proto3" json:"reads,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -261,11 +259,10 @@ type FollowResponse struct {
 	ProvenIds    []uint64 `protobuf:"varint,3,rep,packed,name=proven_ids,json=provenIds,proto3" json:"proven_ids,omitempty"`
 	ProvenAgesMs []uint32 `protobuf:"varint,4,rep,packed,name=proven_ages_ms,json=provenAgesMs,proto3" json:"proven_ages_ms,omitempty"`
 	ProvenMarks  []uint64 `protobuf:"fixed64,5,rep,packed,name=proven_marks,json=provenMarks,proto3" json:"proven_marks,omitempty"`
-	// As in PeerServiceGetResponse.
+	// As in PeerServiceGetResponse. Only release 0.8.0 reads it.
 	Rules uint32 `protobuf:"varint,6,opt,name=rules,proto3" json:"rules,omitempty"`
 	// The definition_hash of each kind of the node, for this response and all later
-	// ones. It comes with the first update, and after each change. Releases before
-	// 0.4.0 send none.
+	// ones. It comes with the first update, and after each change.
 	Definitions   map[string]uint64 `protobuf:"bytes,7,rep,name=definitions,proto3" json:"definitions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -149,11 +149,7 @@ type PeerServiceGetRequest struct {
 	// Answer only the reads that need no origin read, and mark the others as
 	// deferred. A read from memory then never waits for the origin read of
 	// another.
-	NoWait bool `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
-	// Ignored. Only Export fills entries, and it has its own fence.
-	//
-	// Deprecated: Marked as deprecated in tenantry/v1/peer.proto.
-	Fence         bool `protobuf:"varint,5,opt,name=fence,proto3" json:"fence,omitempty"`
+	NoWait        bool `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,14 +212,6 @@ func (x *PeerServiceGetRequest) GetNoWait() bool {
 	return false
 }
 
-// Deprecated: Marked as deprecated in tenantry/v1/peer.proto.
-func (x *PeerServiceGetRequest) GetFence() bool {
-	if x != nil {
-		return x.Fence
-	}
-	return false
-}
-
 // PeerRead is one read with the bounds that the client set.
 type PeerRead struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -233,15 +221,14 @@ type PeerRead struct {
 	// The read is for a decision: it accepts no entry that an event declared old,
 	// and waits for a slow origin.
 	ForDecision bool `protobuf:"varint,4,opt,name=for_decision,json=forDecision,proto3" json:"for_decision,omitempty"`
-	// Asks for a whole decision. Kind and key are empty, so that a node that does
-	// not know this field refuses the read. for_decision is set.
+	// Asks for a whole decision. Kind and key are empty, and for_decision is set.
 	Question *PeerQuestion `protobuf:"bytes,5,opt,name=question,proto3" json:"question,omitempty"`
 	// In a dispute, the read takes the event's value with origin_side. Without this
-	// field, and at an older node, it waits for the two to agree.
+	// field, it waits for the two to agree.
 	BothSides bool `protobuf:"varint,6,opt,name=both_sides,json=bothSides,proto3" json:"both_sides,omitempty"`
 	// Hash of the kind's definition on the calling node, or 1 if it lacks the kind.
 	// For a question, it covers the settings of decisions and the kinds that they
-	// read. Releases before 0.4.0 send 0, which matches any hash.
+	// read. 0 matches any hash, for a starting node that tests its origin.
 	DefinitionHash uint64 `protobuf:"fixed64,7,opt,name=definition_hash,json=definitionHash,proto3" json:"definition_hash,omitempty"`
 	// As in GetRequest.
 	MaxAge *durationpb.Duration `protobuf:"bytes,10,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
@@ -253,18 +240,17 @@ type PeerRead struct {
 	// may belong to different traces.
 	Traceparent string `protobuf:"bytes,13,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	Tracestate  string `protobuf:"bytes,14,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
-	// Asks for a current answer. max_age is then 0 s, for a node that does not know
-	// this field. Other nodes ignore it.
+	// Asks for a current answer. The node then takes max_age from this field.
 	Current *PeerCurrent `protobuf:"bytes,15,opt,name=current,proto3" json:"current,omitempty"`
 	// The request had been at the calling node for at least this many microseconds.
-	// A proof that began since then counts for it. Releases up to 0.4.0 ignore it.
+	// A proof that began since then counts for it.
 	WaitedUs uint32 `protobuf:"varint,16,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"`
 	// The calling node can still ask elsewhere. So the read does not wait for the
-	// probe of an open circuit breaker. Releases up to 0.7.0 ignore it.
+	// probe of an open circuit breaker.
 	HasOtherSource bool `protobuf:"varint,17,opt,name=has_other_source,json=hasOtherSource,proto3" json:"has_other_source,omitempty"`
 	// The calling node has a stand-in, and only this node may know that it is wrong. So a
 	// deferred result also has what this node would answer if its origin failed. Only
-	// with no_wait. Releases up to 0.7.0 ignore it.
+	// with no_wait.
 	LastResort bool `protobuf:"varint,18,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
 	// The time that the decision has left for the origin, in milliseconds. After it, the
 	// read ends as if the origin had timed out. 0 means no limit.
@@ -568,7 +554,7 @@ type PeerVerdict struct {
 	Role string `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
 	// As in AuthorizeResponse.
 	Roles []string `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
-	// The node fills `role` and `roles`. Nodes up to 0.4.0 do not.
+	// Always true. Only release 0.8.0 reads it.
 	NamesRoles    bool `protobuf:"varint,6,opt,name=names_roles,json=namesRoles,proto3" json:"names_roles,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -654,8 +640,7 @@ type PeerServiceGetResponse struct {
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	// Epoch of its ring.
 	Epoch uint64 `protobuf:"fixed64,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Version of its rules, as in SessionRequest. It is 0 before version 2. A node
-	// takes no verdict from older rules.
+	// Version of its rules, as in SessionRequest. A node takes no verdict from older rules.
 	Rules         uint32 `protobuf:"varint,4,opt,name=rules,proto3" json:"rules,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -726,31 +711,28 @@ type PeerResult struct {
 	Result *BatchGetResult `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
 	// The read needs the origin. Repeat it without no_wait.
 	Deferred bool `protobuf:"varint,2,opt,name=deferred,proto3" json:"deferred,omitempty"`
-	// Not set anymore.
-	Owner bool `protobuf:"varint,3,opt,name=owner,proto3" json:"owner,omitempty"`
 	// Milliseconds until the entry expires. 0 if the node did not keep it.
 	LeftMs uint64 `protobuf:"varint,4,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
-	// Repeats for_decision of the read. An older node ignores that field and
-	// leaves this one unset.
+	// Repeats for_decision of the read. Only release 0.8.0 reads it.
 	ForDecision bool `protobuf:"varint,5,opt,name=for_decision,json=forDecision,proto3" json:"for_decision,omitempty"`
 	// The answer to a question. result has its freshness, or an error instead.
 	Verdict *PeerVerdict `protobuf:"bytes,6,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// What the origin shows while it contradicts result. Only for both_sides.
 	OriginSide *PeerSide `protobuf:"bytes,7,opt,name=origin_side,json=originSide,proto3" json:"origin_side,omitempty"`
 	// The node's own hash for the read. If it conflicts with definition_hash of the
-	// read, no other field is set. Releases before 0.4.0 send 0.
+	// read, no other field is set.
 	DefinitionHash uint64 `protobuf:"fixed64,8,opt,name=definition_hash,json=definitionHash,proto3" json:"definition_hash,omitempty"`
 	// The answer rests on a value from memory in place of the failing origin's, and on no
-	// dispute. Another owner may have a better one. Releases before 0.7.0 do not set it.
+	// dispute. Another owner may have a better one.
 	StandsIn bool `protobuf:"varint,9,opt,name=stands_in,json=standsIn,proto3" json:"stands_in,omitempty"`
 	// The node may have missed the changes of this many milliseconds. Only with stands_in.
-	// 0 means any change, as from releases up to 0.7.0.
+	// 0 means any change.
 	SilenceMs uint64 `protobuf:"varint,10,opt,name=silence_ms,json=silenceMs,proto3" json:"silence_ms,omitempty"`
 	// The origin lags behind no event that this node has received for the answer. So the
-	// calling node may read the origin itself. Only with stands_in, and since 0.8.0.
+	// calling node may read the origin itself. Only with stands_in.
 	IsSettled bool `protobuf:"varint,11,opt,name=is_settled,json=isSettled,proto3" json:"is_settled,omitempty"`
 	// The node knows that each lower version of the entry is old. Only with an error, or with
-	// an answer that is not FRESH. Releases before 0.9.0 send 0.
+	// an answer that is not FRESH. Release 0.8.0 sends 0.
 	Floor         uint64 `protobuf:"varint,12,opt,name=floor,proto3" json:"floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -796,13 +778,6 @@ func (x *PeerResult) GetResult() *BatchGetResult {
 func (x *PeerResult) GetDeferred() bool {
 	if x != nil {
 		return x.Deferred
-	}
-	return false
-}
-
-func (x *PeerResult) GetOwner() bool {
-	if x != nil {
-		return x.Owner
 	}
 	return false
 }
@@ -1379,7 +1354,7 @@ type ExportRequest struct {
 	// Target size of a page in bytes. 0 and values above 1 MiB mean 256 KiB.
 	PageBytes uint32 `protobuf:"varint,4,opt,name=page_bytes,json=pageBytes,proto3" json:"page_bytes,omitempty"`
 	// Nobody waits for the entries, so the fence may wait for the next regular proof of
-	// the database. Releases before 0.5.0 ignore it.
+	// the database.
 	Background bool `protobuf:"varint,5,opt,name=background,proto3" json:"background,omitempty"`
 	// The address of the bus has moved, and the caller has yet to verify its data a second
 	// time. Only such a caller can use the entries of a node that has not done so either.
@@ -1561,105 +1536,6 @@ func (*ExportResponse_Page_) isExportResponse_Part() {}
 
 func (*ExportResponse_End_) isExportResponse_Part() {}
 
-// FenceRequest is unused.
-type FenceRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of the calling node.
-	Node          string   `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Tenants       []string `protobuf:"bytes,2,rep,name=tenants,proto3" json:"tenants,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *FenceRequest) Reset() {
-	*x = FenceRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *FenceRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*FenceRequest) ProtoMessage() {}
-
-func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
-func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16}
-}
-
-func (x *FenceRequest) GetNode() string {
-	if x != nil {
-		return x.Node
-	}
-	return ""
-}
-
-func (x *FenceRequest) GetTenants() []string {
-	if x != nil {
-		return x.Tenants
-	}
-	return nil
-}
-
-// FenceResponse is unused.
-type FenceResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenants       []string               `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *FenceResponse) Reset() {
-	*x = FenceResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *FenceResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*FenceResponse) ProtoMessage() {}
-
-func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
-func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{17}
-}
-
-func (x *FenceResponse) GetTenants() []string {
-	if x != nil {
-		return x.Tenants
-	}
-	return nil
-}
-
 type ActivityRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the calling node.
@@ -1672,7 +1548,7 @@ type ActivityRequest struct {
 
 func (x *ActivityRequest) Reset() {
 	*x = ActivityRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1684,7 +1560,7 @@ func (x *ActivityRequest) String() string {
 func (*ActivityRequest) ProtoMessage() {}
 
 func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1697,7 +1573,7 @@ func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityRequest.ProtoReflect.Descriptor instead.
 func (*ActivityRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ActivityRequest) GetNode() string {
@@ -1729,7 +1605,7 @@ type TenantActivity struct {
 
 func (x *TenantActivity) Reset() {
 	*x = TenantActivity{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1741,7 +1617,7 @@ func (x *TenantActivity) String() string {
 func (*TenantActivity) ProtoMessage() {}
 
 func (x *TenantActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1754,7 +1630,7 @@ func (x *TenantActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantActivity.ProtoReflect.Descriptor instead.
 func (*TenantActivity) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TenantActivity) GetTenant() string {
@@ -1786,7 +1662,7 @@ type ActivityResponse struct {
 
 func (x *ActivityResponse) Reset() {
 	*x = ActivityResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1674,7 @@ func (x *ActivityResponse) String() string {
 func (*ActivityResponse) ProtoMessage() {}
 
 func (x *ActivityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1687,7 @@ func (x *ActivityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityResponse.ProtoReflect.Descriptor instead.
 func (*ActivityResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 type TenantStatesRequest struct {
@@ -1844,7 +1720,7 @@ type TenantStatesRequest struct {
 
 func (x *TenantStatesRequest) Reset() {
 	*x = TenantStatesRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +1732,7 @@ func (x *TenantStatesRequest) String() string {
 func (*TenantStatesRequest) ProtoMessage() {}
 
 func (x *TenantStatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +1745,7 @@ func (x *TenantStatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantStatesRequest.ProtoReflect.Descriptor instead.
 func (*TenantStatesRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TenantStatesRequest) GetNode() string {
@@ -1934,7 +1810,7 @@ type TenantStatesResponse struct {
 
 func (x *TenantStatesResponse) Reset() {
 	*x = TenantStatesResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +1822,7 @@ func (x *TenantStatesResponse) String() string {
 func (*TenantStatesResponse) ProtoMessage() {}
 
 func (x *TenantStatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +1835,7 @@ func (x *TenantStatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantStatesResponse.ProtoReflect.Descriptor instead.
 func (*TenantStatesResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TenantStatesResponse) GetStates() []TenantState {
@@ -1986,7 +1862,7 @@ type TenantsRequest struct {
 
 func (x *TenantsRequest) Reset() {
 	*x = TenantsRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1998,7 +1874,7 @@ func (x *TenantsRequest) String() string {
 func (*TenantsRequest) ProtoMessage() {}
 
 func (x *TenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2011,7 +1887,7 @@ func (x *TenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantsRequest.ProtoReflect.Descriptor instead.
 func (*TenantsRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TenantsRequest) GetNode() string {
@@ -2031,7 +1907,7 @@ type TenantsResponse struct {
 
 func (x *TenantsResponse) Reset() {
 	*x = TenantsResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2043,7 +1919,7 @@ func (x *TenantsResponse) String() string {
 func (*TenantsResponse) ProtoMessage() {}
 
 func (x *TenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2056,7 +1932,7 @@ func (x *TenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantsResponse.ProtoReflect.Descriptor instead.
 func (*TenantsResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TenantsResponse) GetTenants() []*TenantActivity {
@@ -2084,7 +1960,7 @@ type KeysRequest struct {
 
 func (x *KeysRequest) Reset() {
 	*x = KeysRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2096,7 +1972,7 @@ func (x *KeysRequest) String() string {
 func (*KeysRequest) ProtoMessage() {}
 
 func (x *KeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2109,7 +1985,7 @@ func (x *KeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysRequest.ProtoReflect.Descriptor instead.
 func (*KeysRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{25}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *KeysRequest) GetNode() string {
@@ -2166,7 +2042,7 @@ type KeysResponse struct {
 
 func (x *KeysResponse) Reset() {
 	*x = KeysResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2054,7 @@ func (x *KeysResponse) String() string {
 func (*KeysResponse) ProtoMessage() {}
 
 func (x *KeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2067,7 @@ func (x *KeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysResponse.ProtoReflect.Descriptor instead.
 func (*KeysResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{26}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *KeysResponse) GetKeys() []string {
@@ -2225,7 +2101,7 @@ type ExportResponse_Start struct {
 
 func (x *ExportResponse_Start) Reset() {
 	*x = ExportResponse_Start{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2113,7 @@ func (x *ExportResponse_Start) String() string {
 func (*ExportResponse_Start) ProtoMessage() {}
 
 func (x *ExportResponse_Start) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2161,7 @@ type ExportResponse_Page struct {
 
 func (x *ExportResponse_Page) Reset() {
 	*x = ExportResponse_Page{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2173,7 @@ func (x *ExportResponse_Page) String() string {
 func (*ExportResponse_Page) ProtoMessage() {}
 
 func (x *ExportResponse_Page) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2348,7 +2224,7 @@ type ExportResponse_End struct {
 
 func (x *ExportResponse_End) Reset() {
 	*x = ExportResponse_End{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2236,7 @@ func (x *ExportResponse_End) String() string {
 func (*ExportResponse_End) ProtoMessage() {}
 
 func (x *ExportResponse_End) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2419,7 +2295,7 @@ type ExportResponse_List struct {
 
 func (x *ExportResponse_List) Reset() {
 	*x = ExportResponse_List{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[30]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2431,7 +2307,7 @@ func (x *ExportResponse_List) String() string {
 func (*ExportResponse_List) ProtoMessage() {}
 
 func (x *ExportResponse_List) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[30]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2484,7 +2360,7 @@ type ExportResponse_Completeness struct {
 
 func (x *ExportResponse_Completeness) Reset() {
 	*x = ExportResponse_Completeness{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[31]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2496,7 +2372,7 @@ func (x *ExportResponse_Completeness) String() string {
 func (*ExportResponse_Completeness) ProtoMessage() {}
 
 func (x *ExportResponse_Completeness) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[31]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,13 +2420,12 @@ var File_tenantry_v1_peer_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x16tenantry/v1/peer.proto\x12\vtenantry.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x17tenantry/v1/cache.proto\x1a\x19tenantry/v1/cluster.proto\x1a\x1btenantry/v1/freshness.proto\"\xa1\x01\n" +
+	"\x16tenantry/v1/peer.proto\x12\vtenantry.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x17tenantry/v1/cache.proto\x1a\x19tenantry/v1/cluster.proto\x1a\x1btenantry/v1/freshness.proto\"\x8d\x01\n" +
 	"\x15PeerServiceGetRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x06R\x05epoch\x12+\n" +
 	"\x05reads\x18\x03 \x03(\v2\x15.tenantry.v1.PeerReadR\x05reads\x12\x17\n" +
-	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x18\n" +
-	"\x05fence\x18\x05 \x01(\bB\x02\x18\x01R\x05fence\"\xd4\x04\n" +
+	"\ano_wait\x18\x04 \x01(\bR\x06noWaitJ\x04\b\x05\x10\x06\"\xd4\x04\n" +
 	"\bPeerRead\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x10\n" +
@@ -2605,12 +2480,11 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeerResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\x12\x14\n" +
-	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xb5\x03\n" +
+	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xa5\x03\n" +
 	"\n" +
 	"PeerResult\x123\n" +
 	"\x06result\x18\x01 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x1a\n" +
-	"\bdeferred\x18\x02 \x01(\bR\bdeferred\x12\x14\n" +
-	"\x05owner\x18\x03 \x01(\bR\x05owner\x12\x17\n" +
+	"\bdeferred\x18\x02 \x01(\bR\bdeferred\x12\x17\n" +
 	"\aleft_ms\x18\x04 \x01(\x04R\x06leftMs\x12!\n" +
 	"\ffor_decision\x18\x05 \x01(\bR\vforDecision\x122\n" +
 	"\averdict\x18\x06 \x01(\v2\x18.tenantry.v1.PeerVerdictR\averdict\x126\n" +
@@ -2623,7 +2497,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	" \x01(\x04R\tsilenceMs\x12\x1d\n" +
 	"\n" +
 	"is_settled\x18\v \x01(\bR\tisSettled\x12\x14\n" +
-	"\x05floor\x18\f \x01(\x04R\x05floor\"8\n" +
+	"\x05floor\x18\f \x01(\x04R\x05floorJ\x04\b\x03\x10\x04\"8\n" +
 	"\bPeerSide\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
 	"\x06absent\x18\x02 \x01(\bR\x06absent\"f\n" +
@@ -2708,12 +2582,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12\x1c\n" +
 	"\tunsettled\x18\x03 \x01(\bR\tunsettled\x12\x10\n" +
 	"\x03gap\x18\x04 \x01(\rR\x03gapB\x06\n" +
-	"\x04part\"<\n" +
-	"\fFenceRequest\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
-	"\atenants\x18\x02 \x03(\tR\atenants\")\n" +
-	"\rFenceResponse\x12\x18\n" +
-	"\atenants\x18\x01 \x03(\tR\atenants\"\\\n" +
+	"\x04part\"\\\n" +
 	"\x0fActivityRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x125\n" +
 	"\atenants\x18\x02 \x03(\v2\x1b.tenantry.v1.TenantActivityR\atenants\"q\n" +
@@ -2746,12 +2615,11 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x0fdefinition_hash\x18\x06 \x01(\x06R\x0edefinitionHash\":\n" +
 	"\fKeysResponse\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\tR\x04keys\x12\x16\n" +
-	"\x06cursor\x18\x02 \x01(\x04R\x06cursor2\xea\x04\n" +
+	"\x06cursor\x18\x02 \x01(\x04R\x06cursor2\xa5\x04\n" +
 	"\vPeerService\x12S\n" +
 	"\x03Get\x12\".tenantry.v1.PeerServiceGetRequest\x1a#.tenantry.v1.PeerServiceGetResponse\"\x03\x90\x02\x01\x12@\n" +
 	"\x04Peek\x12\x18.tenantry.v1.PeekRequest\x1a\x19.tenantry.v1.PeekResponse\"\x03\x90\x02\x01\x12H\n" +
-	"\x06Export\x12\x1a.tenantry.v1.ExportRequest\x1a\x1b.tenantry.v1.ExportResponse\"\x03\x90\x02\x010\x01\x12C\n" +
-	"\x05Fence\x12\x19.tenantry.v1.FenceRequest\x1a\x1a.tenantry.v1.FenceResponse\"\x03\x90\x02\x01\x12L\n" +
+	"\x06Export\x12\x1a.tenantry.v1.ExportRequest\x1a\x1b.tenantry.v1.ExportResponse\"\x03\x90\x02\x010\x01\x12L\n" +
 	"\bActivity\x12\x1c.tenantry.v1.ActivityRequest\x1a\x1d.tenantry.v1.ActivityResponse\"\x03\x90\x02\x02\x12X\n" +
 	"\fTenantStates\x12 .tenantry.v1.TenantStatesRequest\x1a!.tenantry.v1.TenantStatesResponse\"\x03\x90\x02\x02\x12K\n" +
 	"\aTenants\x12\x1b.tenantry.v1.TenantsRequest\x1a\x1c.tenantry.v1.TenantsResponse\"\x03\x90\x02\x010\x01\x12@\n" +
@@ -2770,7 +2638,7 @@ func file_tenantry_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_tenantry_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_tenantry_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_tenantry_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_tenantry_v1_peer_proto_goTypes = []any{
 	(PeerQuestion_Type)(0),              // 0: tenantry.v1.PeerQuestion.Type
 	(Entry_Form)(0),                     // 1: tenantry.v1.Entry.Form
@@ -2790,80 +2658,76 @@ var file_tenantry_v1_peer_proto_goTypes = []any{
 	(*KindDefinition)(nil),              // 15: tenantry.v1.KindDefinition
 	(*ExportRequest)(nil),               // 16: tenantry.v1.ExportRequest
 	(*ExportResponse)(nil),              // 17: tenantry.v1.ExportResponse
-	(*FenceRequest)(nil),                // 18: tenantry.v1.FenceRequest
-	(*FenceResponse)(nil),               // 19: tenantry.v1.FenceResponse
-	(*ActivityRequest)(nil),             // 20: tenantry.v1.ActivityRequest
-	(*TenantActivity)(nil),              // 21: tenantry.v1.TenantActivity
-	(*ActivityResponse)(nil),            // 22: tenantry.v1.ActivityResponse
-	(*TenantStatesRequest)(nil),         // 23: tenantry.v1.TenantStatesRequest
-	(*TenantStatesResponse)(nil),        // 24: tenantry.v1.TenantStatesResponse
-	(*TenantsRequest)(nil),              // 25: tenantry.v1.TenantsRequest
-	(*TenantsResponse)(nil),             // 26: tenantry.v1.TenantsResponse
-	(*KeysRequest)(nil),                 // 27: tenantry.v1.KeysRequest
-	(*KeysResponse)(nil),                // 28: tenantry.v1.KeysResponse
-	(*ExportResponse_Start)(nil),        // 29: tenantry.v1.ExportResponse.Start
-	(*ExportResponse_Page)(nil),         // 30: tenantry.v1.ExportResponse.Page
-	(*ExportResponse_End)(nil),          // 31: tenantry.v1.ExportResponse.End
-	(*ExportResponse_List)(nil),         // 32: tenantry.v1.ExportResponse.List
-	(*ExportResponse_Completeness)(nil), // 33: tenantry.v1.ExportResponse.Completeness
-	(*durationpb.Duration)(nil),         // 34: google.protobuf.Duration
-	(*BatchGetResult)(nil),              // 35: tenantry.v1.BatchGetResult
-	(Freshness_State)(0),                // 36: tenantry.v1.Freshness.State
-	(TenantState)(0),                    // 37: tenantry.v1.TenantState
+	(*ActivityRequest)(nil),             // 18: tenantry.v1.ActivityRequest
+	(*TenantActivity)(nil),              // 19: tenantry.v1.TenantActivity
+	(*ActivityResponse)(nil),            // 20: tenantry.v1.ActivityResponse
+	(*TenantStatesRequest)(nil),         // 21: tenantry.v1.TenantStatesRequest
+	(*TenantStatesResponse)(nil),        // 22: tenantry.v1.TenantStatesResponse
+	(*TenantsRequest)(nil),              // 23: tenantry.v1.TenantsRequest
+	(*TenantsResponse)(nil),             // 24: tenantry.v1.TenantsResponse
+	(*KeysRequest)(nil),                 // 25: tenantry.v1.KeysRequest
+	(*KeysResponse)(nil),                // 26: tenantry.v1.KeysResponse
+	(*ExportResponse_Start)(nil),        // 27: tenantry.v1.ExportResponse.Start
+	(*ExportResponse_Page)(nil),         // 28: tenantry.v1.ExportResponse.Page
+	(*ExportResponse_End)(nil),          // 29: tenantry.v1.ExportResponse.End
+	(*ExportResponse_List)(nil),         // 30: tenantry.v1.ExportResponse.List
+	(*ExportResponse_Completeness)(nil), // 31: tenantry.v1.ExportResponse.Completeness
+	(*durationpb.Duration)(nil),         // 32: google.protobuf.Duration
+	(*BatchGetResult)(nil),              // 33: tenantry.v1.BatchGetResult
+	(Freshness_State)(0),                // 34: tenantry.v1.Freshness.State
+	(TenantState)(0),                    // 35: tenantry.v1.TenantState
 }
 var file_tenantry_v1_peer_proto_depIdxs = []int32{
 	3,  // 0: tenantry.v1.PeerServiceGetRequest.reads:type_name -> tenantry.v1.PeerRead
 	5,  // 1: tenantry.v1.PeerRead.question:type_name -> tenantry.v1.PeerQuestion
-	34, // 2: tenantry.v1.PeerRead.max_age:type_name -> google.protobuf.Duration
+	32, // 2: tenantry.v1.PeerRead.max_age:type_name -> google.protobuf.Duration
 	4,  // 3: tenantry.v1.PeerRead.current:type_name -> tenantry.v1.PeerCurrent
-	34, // 4: tenantry.v1.PeerCurrent.max_age:type_name -> google.protobuf.Duration
+	32, // 4: tenantry.v1.PeerCurrent.max_age:type_name -> google.protobuf.Duration
 	0,  // 5: tenantry.v1.PeerQuestion.type:type_name -> tenantry.v1.PeerQuestion.Type
 	8,  // 6: tenantry.v1.PeerServiceGetResponse.results:type_name -> tenantry.v1.PeerResult
-	35, // 7: tenantry.v1.PeerResult.result:type_name -> tenantry.v1.BatchGetResult
+	33, // 7: tenantry.v1.PeerResult.result:type_name -> tenantry.v1.BatchGetResult
 	6,  // 8: tenantry.v1.PeerResult.verdict:type_name -> tenantry.v1.PeerVerdict
 	9,  // 9: tenantry.v1.PeerResult.origin_side:type_name -> tenantry.v1.PeerSide
 	11, // 10: tenantry.v1.PeekRequest.items:type_name -> tenantry.v1.PeekItem
 	13, // 11: tenantry.v1.PeekResponse.results:type_name -> tenantry.v1.PeekResult
 	14, // 12: tenantry.v1.PeekResult.entry:type_name -> tenantry.v1.Entry
-	36, // 13: tenantry.v1.PeekResult.state:type_name -> tenantry.v1.Freshness.State
+	34, // 13: tenantry.v1.PeekResult.state:type_name -> tenantry.v1.Freshness.State
 	1,  // 14: tenantry.v1.Entry.form:type_name -> tenantry.v1.Entry.Form
-	34, // 15: tenantry.v1.Entry.age:type_name -> google.protobuf.Duration
-	34, // 16: tenantry.v1.Entry.lag:type_name -> google.protobuf.Duration
-	34, // 17: tenantry.v1.Entry.left:type_name -> google.protobuf.Duration
+	32, // 15: tenantry.v1.Entry.age:type_name -> google.protobuf.Duration
+	32, // 16: tenantry.v1.Entry.lag:type_name -> google.protobuf.Duration
+	32, // 17: tenantry.v1.Entry.left:type_name -> google.protobuf.Duration
 	15, // 18: tenantry.v1.ExportRequest.kinds:type_name -> tenantry.v1.KindDefinition
-	29, // 19: tenantry.v1.ExportResponse.start:type_name -> tenantry.v1.ExportResponse.Start
-	30, // 20: tenantry.v1.ExportResponse.page:type_name -> tenantry.v1.ExportResponse.Page
-	31, // 21: tenantry.v1.ExportResponse.end:type_name -> tenantry.v1.ExportResponse.End
-	21, // 22: tenantry.v1.ActivityRequest.tenants:type_name -> tenantry.v1.TenantActivity
-	34, // 23: tenantry.v1.TenantActivity.idle:type_name -> google.protobuf.Duration
-	34, // 24: tenantry.v1.TenantStatesRequest.idle:type_name -> google.protobuf.Duration
-	37, // 25: tenantry.v1.TenantStatesResponse.states:type_name -> tenantry.v1.TenantState
-	21, // 26: tenantry.v1.TenantsResponse.tenants:type_name -> tenantry.v1.TenantActivity
+	27, // 19: tenantry.v1.ExportResponse.start:type_name -> tenantry.v1.ExportResponse.Start
+	28, // 20: tenantry.v1.ExportResponse.page:type_name -> tenantry.v1.ExportResponse.Page
+	29, // 21: tenantry.v1.ExportResponse.end:type_name -> tenantry.v1.ExportResponse.End
+	19, // 22: tenantry.v1.ActivityRequest.tenants:type_name -> tenantry.v1.TenantActivity
+	32, // 23: tenantry.v1.TenantActivity.idle:type_name -> google.protobuf.Duration
+	32, // 24: tenantry.v1.TenantStatesRequest.idle:type_name -> google.protobuf.Duration
+	35, // 25: tenantry.v1.TenantStatesResponse.states:type_name -> tenantry.v1.TenantState
+	19, // 26: tenantry.v1.TenantsResponse.tenants:type_name -> tenantry.v1.TenantActivity
 	15, // 27: tenantry.v1.ExportResponse.Start.kinds:type_name -> tenantry.v1.KindDefinition
 	14, // 28: tenantry.v1.ExportResponse.Page.entries:type_name -> tenantry.v1.Entry
-	33, // 29: tenantry.v1.ExportResponse.End.complete:type_name -> tenantry.v1.ExportResponse.Completeness
-	32, // 30: tenantry.v1.ExportResponse.End.lists:type_name -> tenantry.v1.ExportResponse.List
-	34, // 31: tenantry.v1.ExportResponse.List.age:type_name -> google.protobuf.Duration
-	34, // 32: tenantry.v1.ExportResponse.List.settles_in:type_name -> google.protobuf.Duration
-	34, // 33: tenantry.v1.ExportResponse.Completeness.age:type_name -> google.protobuf.Duration
+	31, // 29: tenantry.v1.ExportResponse.End.complete:type_name -> tenantry.v1.ExportResponse.Completeness
+	30, // 30: tenantry.v1.ExportResponse.End.lists:type_name -> tenantry.v1.ExportResponse.List
+	32, // 31: tenantry.v1.ExportResponse.List.age:type_name -> google.protobuf.Duration
+	32, // 32: tenantry.v1.ExportResponse.List.settles_in:type_name -> google.protobuf.Duration
+	32, // 33: tenantry.v1.ExportResponse.Completeness.age:type_name -> google.protobuf.Duration
 	2,  // 34: tenantry.v1.PeerService.Get:input_type -> tenantry.v1.PeerServiceGetRequest
 	10, // 35: tenantry.v1.PeerService.Peek:input_type -> tenantry.v1.PeekRequest
 	16, // 36: tenantry.v1.PeerService.Export:input_type -> tenantry.v1.ExportRequest
-	18, // 37: tenantry.v1.PeerService.Fence:input_type -> tenantry.v1.FenceRequest
-	20, // 38: tenantry.v1.PeerService.Activity:input_type -> tenantry.v1.ActivityRequest
-	23, // 39: tenantry.v1.PeerService.TenantStates:input_type -> tenantry.v1.TenantStatesRequest
-	25, // 40: tenantry.v1.PeerService.Tenants:input_type -> tenantry.v1.TenantsRequest
-	27, // 41: tenantry.v1.PeerService.Keys:input_type -> tenantry.v1.KeysRequest
-	7,  // 42: tenantry.v1.PeerService.Get:output_type -> tenantry.v1.PeerServiceGetResponse
-	12, // 43: tenantry.v1.PeerService.Peek:output_type -> tenantry.v1.PeekResponse
-	17, // 44: tenantry.v1.PeerService.Export:output_type -> tenantry.v1.ExportResponse
-	19, // 45: tenantry.v1.PeerService.Fence:output_type -> tenantry.v1.FenceResponse
-	22, // 46: tenantry.v1.PeerService.Activity:output_type -> tenantry.v1.ActivityResponse
-	24, // 47: tenantry.v1.PeerService.TenantStates:output_type -> tenantry.v1.TenantStatesResponse
-	26, // 48: tenantry.v1.PeerService.Tenants:output_type -> tenantry.v1.TenantsResponse
-	28, // 49: tenantry.v1.PeerService.Keys:output_type -> tenantry.v1.KeysResponse
-	42, // [42:50] is the sub-list for method output_type
-	34, // [34:42] is the sub-list for method input_type
+	18, // 37: tenantry.v1.PeerService.Activity:input_type -> tenantry.v1.ActivityRequest
+	21, // 38: tenantry.v1.PeerService.TenantStates:input_type -> tenantry.v1.TenantStatesRequest
+	23, // 39: tenantry.v1.PeerService.Tenants:input_type -> tenantry.v1.TenantsRequest
+	25, // 40: tenantry.v1.PeerService.Keys:input_type -> tenantry.v1.KeysRequest
+	7,  // 41: tenantry.v1.PeerService.Get:output_type -> tenantry.v1.PeerServiceGetResponse
+	12, // 42: tenantry.v1.PeerService.Peek:output_type -> tenantry.v1.PeekResponse
+	17, // 43: tenantry.v1.PeerService.Export:output_type -> tenantry.v1.ExportResponse
+	20, // 44: tenantry.v1.PeerService.Activity:output_type -> tenantry.v1.ActivityResponse
+	22, // 45: tenantry.v1.PeerService.TenantStates:output_type -> tenantry.v1.TenantStatesResponse
+	24, // 46: tenantry.v1.PeerService.Tenants:output_type -> tenantry.v1.TenantsResponse
+	26, // 47: tenantry.v1.PeerService.Keys:output_type -> tenantry.v1.KeysResponse
+	41, // [41:48] is the sub-list for method output_type
+	34, // [34:41] is the sub-list for method input_type
 	34, // [34:34] is the sub-list for extension type_name
 	34, // [34:34] is the sub-list for extension extendee
 	0,  // [0:34] is the sub-list for field type_name
@@ -2889,7 +2753,7 @@ func file_tenantry_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenantry_v1_peer_proto_rawDesc), len(file_tenantry_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   32,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

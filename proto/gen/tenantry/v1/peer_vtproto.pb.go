@@ -51,16 +51,6 @@ func (m *PeerServiceGetRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error)
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.Fence {
-		i--
-		if m.Fence {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x28
-	}
 	if m.NoWait {
 		i--
 		if m.NoWait {
@@ -641,16 +631,6 @@ func (m *PeerResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x20
 	}
-	if m.Owner {
-		i--
-		if m.Owner {
-			dAtA[i] = 1
-		} else {
-			dAtA[i] = 0
-		}
-		i--
-		dAtA[i] = 0x18
-	}
 	if m.Deferred {
 		i--
 		if m.Deferred {
@@ -744,9 +724,6 @@ func (m *PeerServiceGetRequest) SizeVT() (n int) {
 		}
 	}
 	if m.NoWait {
-		n += 2
-	}
-	if m.Fence {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -944,9 +921,6 @@ func (m *PeerResult) SizeVT() (n int) {
 	if m.Deferred {
 		n += 2
 	}
-	if m.Owner {
-		n += 2
-	}
 	if m.LeftMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LeftMs))
 	}
@@ -1130,26 +1104,6 @@ func (m *PeerServiceGetRequest) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 			}
 			m.NoWait = bool(v != 0)
-		case 5:
-			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Fence", wireType)
-			}
-			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
-			}
-			m.Fence = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -2475,26 +2429,6 @@ func (m *PeerResult) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 			}
 			m.Deferred = bool(v != 0)
-		case 3:
-			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Owner", wireType)
-			}
-			var v int
-			for shift := uint(0); ; shift += 7 {
-				if shift >= 64 {
-					return protohelpers.ErrIntOverflow
-				}
-				if iNdEx >= l {
-					return io.ErrUnexpectedEOF
-				}
-				b := dAtA[iNdEx]
-				iNdEx++
-				v |= int(b&0x7F) << shift
-				if b < 0x80 {
-					break
-				}
-			}
-			m.Owner = bool(v != 0)
 		case 4:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field LeftMs", wireType)

@@ -39,8 +39,6 @@ const (
 	PeerServicePeekProcedure = "/tenantry.v1.PeerService/Peek"
 	// PeerServiceExportProcedure is the fully-qualified name of the PeerService's Export RPC.
 	PeerServiceExportProcedure = "/tenantry.v1.PeerService/Export"
-	// PeerServiceFenceProcedure is the fully-qualified name of the PeerService's Fence RPC.
-	PeerServiceFenceProcedure = "/tenantry.v1.PeerService/Fence"
 	// PeerServiceActivityProcedure is the fully-qualified name of the PeerService's Activity RPC.
 	PeerServiceActivityProcedure = "/tenantry.v1.PeerService/Activity"
 	// PeerServiceTenantStatesProcedure is the fully-qualified name of the PeerService's TenantStates
@@ -67,8 +65,6 @@ type PeerServiceClient interface {
 	// The receiver confirms its subscriptions before it calls. The error is
 	// failed_precondition if the tenant is not live on this node.
 	Export(context.Context, *v1.ExportRequest) (*connect.ServerStreamForClient[v1.ExportResponse], error)
-	// Fence is not implemented, and no node calls it. Export has its own fence.
-	Fence(context.Context, *v1.FenceRequest) (*v1.FenceResponse, error)
 	// Activity reports to another owner which tenants had requests, so that all
 	// owners of a tenant activate it, and let it become idle, together.
 	Activity(context.Context, *v1.ActivityRequest) (*v1.ActivityResponse, error)
@@ -117,13 +113,6 @@ func NewPeerServiceClient(httpClient connect.HTTPClient, baseURL string, opts ..
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
-		fence: connect.NewClient[v1.FenceRequest, v1.FenceResponse](
-			httpClient,
-			baseURL+PeerServiceFenceProcedure,
-			connect.WithSchema(peerServiceMethods.ByName("Fence")),
-			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
-			connect.WithClientOptions(opts...),
-		),
 		activity: connect.NewClient[v1.ActivityRequest, v1.ActivityResponse](
 			httpClient,
 			baseURL+PeerServiceActivityProcedure,
@@ -160,7 +149,6 @@ type peerServiceClient struct {
 	get          *connect.Client[v1.PeerServiceGetRequest, v1.PeerServiceGetResponse]
 	peek         *connect.Client[v1.PeekRequest, v1.PeekResponse]
 	export       *connect.Client[v1.ExportRequest, v1.ExportResponse]
-	fence        *connect.Client[v1.FenceRequest, v1.FenceResponse]
 	activity     *connect.Client[v1.ActivityRequest, v1.ActivityResponse]
 	tenantStates *connect.Client[v1.TenantStatesRequest, v1.TenantStatesResponse]
 	tenants      *connect.Client[v1.TenantsRequest, v1.TenantsResponse]
@@ -188,15 +176,6 @@ func (c *peerServiceClient) Peek(ctx context.Context, req *v1.PeekRequest) (*v1.
 // Export calls tenantry.v1.PeerService.Export.
 func (c *peerServiceClient) Export(ctx context.Context, req *v1.ExportRequest) (*connect.ServerStreamForClient[v1.ExportResponse], error) {
 	return c.export.CallServerStream(ctx, connect.NewRequest(req))
-}
-
-// Fence calls tenantry.v1.PeerService.Fence.
-func (c *peerServiceClient) Fence(ctx context.Context, req *v1.FenceRequest) (*v1.FenceResponse, error) {
-	response, err := c.fence.CallUnary(ctx, connect.NewRequest(req))
-	if response != nil {
-		return response.Msg, err
-	}
-	return nil, err
 }
 
 // Activity calls tenantry.v1.PeerService.Activity.
@@ -246,8 +225,6 @@ type PeerServiceHandler interface {
 	// The receiver confirms its subscriptions before it calls. The error is
 	// failed_precondition if the tenant is not live on this node.
 	Export(context.Context, *v1.ExportRequest, *connect.ServerStream[v1.ExportResponse]) error
-	// Fence is not implemented, and no node calls it. Export has its own fence.
-	Fence(context.Context, *v1.FenceRequest) (*v1.FenceResponse, error)
 	// Activity reports to another owner which tenants had requests, so that all
 	// owners of a tenant activate it, and let it become idle, together.
 	Activity(context.Context, *v1.ActivityRequest) (*v1.ActivityResponse, error)
@@ -292,13 +269,6 @@ func NewPeerServiceHandler(svc PeerServiceHandler, opts ...connect.HandlerOption
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
-	peerServiceFenceHandler := connect.NewUnaryHandlerSimple(
-		PeerServiceFenceProcedure,
-		svc.Fence,
-		connect.WithSchema(peerServiceMethods.ByName("Fence")),
-		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
-		connect.WithHandlerOptions(opts...),
-	)
 	peerServiceActivityHandler := connect.NewUnaryHandlerSimple(
 		PeerServiceActivityProcedure,
 		svc.Activity,
@@ -335,8 +305,6 @@ func NewPeerServiceHandler(svc PeerServiceHandler, opts ...connect.HandlerOption
 			peerServicePeekHandler.ServeHTTP(w, r)
 		case PeerServiceExportProcedure:
 			peerServiceExportHandler.ServeHTTP(w, r)
-		case PeerServiceFenceProcedure:
-			peerServiceFenceHandler.ServeHTTP(w, r)
 		case PeerServiceActivityProcedure:
 			peerServiceActivityHandler.ServeHTTP(w, r)
 		case PeerServiceTenantStatesProcedure:
@@ -364,10 +332,6 @@ func (UnimplementedPeerServiceHandler) Peek(context.Context, *v1.PeekRequest) (*
 
 func (UnimplementedPeerServiceHandler) Export(context.Context, *v1.ExportRequest, *connect.ServerStream[v1.ExportResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("tenantry.v1.PeerService.Export is not implemented"))
-}
-
-func (UnimplementedPeerServiceHandler) Fence(context.Context, *v1.FenceRequest) (*v1.FenceResponse, error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("tenantry.v1.PeerService.Fence is not implemented"))
 }
 
 func (UnimplementedPeerServiceHandler) Activity(context.Context, *v1.ActivityRequest) (*v1.ActivityResponse, error) {

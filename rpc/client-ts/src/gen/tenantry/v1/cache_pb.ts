@@ -280,7 +280,7 @@ export type WatchRequest = Message<"tenantry.v1.WatchRequest"> & {
   keysOnly: boolean;
 
   /**
-   * Only for nodes: also report evicted entries, for the near caches of their clients.
+   * Only for nodes, which ignore it.
    *
    * @generated from field: bool evictions = 5;
    */
@@ -433,8 +433,7 @@ export enum WatchResponse_Change_Effect {
   CONFIRMED = 4,
 
   /**
-   * Only for nodes, with `evictions`: the item has not changed, but the node has
-   * evicted its entry.
+   * Only for nodes: the item has not changed, but the node has evicted its entry.
    *
    * @generated from enum value: EFFECT_EVICTED = 5;
    */
