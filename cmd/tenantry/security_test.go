@@ -53,7 +53,7 @@ func TestCreateCertificates(t *testing.T) {
 		verify() { openssl verify -x509_strict -CAfile ca.pem "$@" node.pem; }
 		fails() { if "$@"; then return 1; fi; }
 	`
-	upgrades := readFile(t, "docs/upgrades.md")
+	upgrades := readFile(t, "CHANGELOG.md")
 	reissue := regexp.MustCompile("openssl req -x509 -key [^`]+").FindString(upgrades)
 	for name, script := range map[string]string{
 		"for servers and clients": `create a.example '*.b.example' 10.0.0.1 fd00::1
