@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// MaxBatchItems is the largest number of items in a BatchGet.
-	MaxBatchItems = 1000
+	// maxBatchItems is the largest number of items in a BatchGet.
+	maxBatchItems = 1000
 	// maxBatchBytes bounds the total size of the values in one BatchGet. Items beyond it fail
 	// with resource_exhausted.
 	maxBatchBytes = 32 << 20
@@ -93,8 +93,8 @@ func checkBatch(req *tenantryv1.BatchGetRequest) error {
 	if err := request.ValidateTenant("tenant", req.GetTenant()); err != nil {
 		return err
 	}
-	if len(req.GetItems()) > MaxBatchItems {
-		return request.InvalidField("items", "more than "+strconv.Itoa(MaxBatchItems))
+	if len(req.GetItems()) > maxBatchItems {
+		return request.InvalidField("items", "more than "+strconv.Itoa(maxBatchItems))
 	}
 	if age := req.GetMaxAge(); age != nil {
 		if _, err := request.ParseDuration("max_age", age); err != nil {

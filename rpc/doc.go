@@ -1,4 +1,5 @@
-// Package rpc serves the API of a node: Connect, gRPC, gRPC-Web, and REST on one port.
+// Package rpc is internal to Tenantry. It serves the API of a node: Connect, gRPC, gRPC-Web, and
+// REST on one port.
 //
 //	[NewHandler]  the rpc port: all services, reflection, and REST
 //	[resp.New]    the Redis protocol, with the same services

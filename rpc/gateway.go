@@ -14,8 +14,6 @@ type (
 	RouteError = gateway.RouteError
 	// TenantSource says where a request names its tenant.
 	TenantSource = gateway.TenantSource
-	// GatewayExplanation tells an operator how the gateway reads a request.
-	GatewayExplanation = gateway.Explanation
 )
 
 // NewRoutes checks routes. The error joins a [*RouteError] for each invalid one.

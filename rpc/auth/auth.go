@@ -54,24 +54,24 @@ type RefusedError string
 // The reasons for a [RefusedError].
 const (
 	ErrMissing       RefusedError = "missing"       // neither a token nor a verified certificate
-	ErrMalformed     RefusedError = "malformed"     // not one bearer token, or not a JWT
-	ErrTooLong       RefusedError = "too_long"      // more than 32 KiB
+	errMalformed     RefusedError = "malformed"     // not one bearer token, or not a JWT
+	errTooLong       RefusedError = "too_long"      // more than 32 KiB
 	ErrUnknown       RefusedError = "unknown"       // not in the list of tokens
 	ErrExpired       RefusedError = "expired"       // by its own date, or by that in the list
-	ErrNotYetValid   RefusedError = "not_yet_valid" // or issued in the future
-	ErrWrongIssuer   RefusedError = "issuer"        // signed for another issuer
-	ErrWrongAudience RefusedError = "audience"      // signed for another service
-	ErrBadAlgorithm  RefusedError = "algorithm"     // none, HMAC, or unknown
-	ErrForeignKey    RefusedError = "foreign_key"   // the token brings its own key
-	ErrUnknownKey    RefusedError = "unknown_key"   // the issuer does not publish the key
-	ErrBadSignature  RefusedError = "signature"     // made with another key, or for another text
+	errNotYetValid   RefusedError = "not_yet_valid" // or issued in the future
+	errWrongIssuer   RefusedError = "issuer"        // signed for another issuer
+	errWrongAudience RefusedError = "audience"      // signed for another service
+	errBadAlgorithm  RefusedError = "algorithm"     // none, HMAC, or unknown
+	errForeignKey    RefusedError = "foreign_key"   // the token brings its own key
+	errUnknownKey    RefusedError = "unknown_key"   // the issuer does not publish the key
+	errBadSignature  RefusedError = "signature"     // made with another key, or for another text
 )
 
 // Reasons returns all reasons of this package.
 func Reasons() []RefusedError {
 	return []RefusedError{
-		ErrMissing, ErrMalformed, ErrTooLong, ErrUnknown, ErrExpired, ErrNotYetValid, ErrWrongIssuer,
-		ErrWrongAudience, ErrBadAlgorithm, ErrForeignKey, ErrUnknownKey, ErrBadSignature,
+		ErrMissing, errMalformed, errTooLong, ErrUnknown, ErrExpired, errNotYetValid, errWrongIssuer,
+		errWrongAudience, errBadAlgorithm, errForeignKey, errUnknownKey, errBadSignature,
 	}
 }
 
@@ -89,14 +89,14 @@ func bearer(header http.Header) (string, error) {
 		return "", ErrMissing
 	}
 	if len(values) > 1 {
-		return "", ErrMalformed
+		return "", errMalformed
 	}
 	if len(values[0]) > len("Bearer ")+maxTokenBytes {
-		return "", ErrTooLong
+		return "", errTooLong
 	}
 	scheme, token, _ := strings.Cut(values[0], " ")
 	if token == "" || !strings.EqualFold(scheme, "Bearer") {
-		return "", ErrMalformed
+		return "", errMalformed
 	}
 	return token, nil
 }

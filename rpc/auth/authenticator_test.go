@@ -139,12 +139,12 @@ func TestNewKeyIsFetchedAtOnce(t *testing.T) {
 			t.Errorf("%d requests for one new key", n)
 		}
 		start := time.Now()
-		r.expect(t, "over the rate", attacker.sign(t, "unknown", nil), ErrUnknownKey)
+		r.expect(t, "over the rate", attacker.sign(t, "unknown", nil), errUnknownKey)
 		if took := time.Since(start); took != 0 {
 			t.Errorf("waited %v", took)
 		}
 		for time.Since(start) < time.Minute {
-			r.expect(t, "unknown key", attacker.sign(t, "unknown", nil), ErrUnknownKey)
+			r.expect(t, "unknown key", attacker.sign(t, "unknown", nil), errUnknownKey)
 			time.Sleep(100 * time.Millisecond)
 		}
 		if n := r.server.serve(next); n > int(time.Minute/refreshPause) {
@@ -162,7 +162,7 @@ func TestRemovedKeyGoes(t *testing.T) {
 		time.Sleep(refreshInterval - time.Second)
 		r.expect(t, "before the refresh", header, nil)
 		time.Sleep(2 * time.Second)
-		r.expect(t, "after the refresh", header, ErrBadSignature)
+		r.expect(t, "after the refresh", header, errBadSignature)
 	})
 }
 
@@ -172,7 +172,7 @@ func TestWithdrawnKeysAreLoggedAndReturn(t *testing.T) {
 		token := i.sign(t, "ES256", nil)
 		r.server.serve(&issuer{keys: i.keys[:0]})
 		time.Sleep(2*refreshInterval + time.Second)
-		r.expect(t, "withdrawn", token, ErrUnknownKey)
+		r.expect(t, "withdrawn", token, errUnknownKey)
 		if n := strings.Count(r.log.String(), "refusing all tokens"); n != 1 {
 			t.Errorf("%d warnings", n)
 		}

@@ -1,4 +1,4 @@
-// Package auth authenticates callers and knows their permissions.
+// Package auth is internal to Tenantry. It authenticates callers and knows their permissions.
 //
 //	[Anonymous]  everybody may do everything
 //	[Tokens]     a list of tokens, by their SHA-256

@@ -31,8 +31,8 @@ func (j *JWT) Explain(token string) (Verdict, error) {
 		return Verdict{}, ErrNoKeys
 	}
 	_, err := bearer(http.Header{"Authorization": {"Bearer " + token}})
-	if errors.Is(err, ErrTooLong) {
-		return refuse(ErrTooLong, "it has %d bytes, and may have %d; let the issuer leave "+
+	if errors.Is(err, errTooLong) {
+		return refuse(errTooLong, "it has %d bytes, and may have %d; let the issuer leave "+
 			"out claims such as groups", len(token), maxTokenBytes).verdict(), nil
 	}
 	p, r := j.verify(token, keys)

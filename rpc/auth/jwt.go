@@ -93,7 +93,7 @@ func (j *JWT) Authenticate(ctx context.Context, header http.Header) (*Caller, er
 		return v.caller, nil
 	}
 	p, r := j.verify(text, keys)
-	if r != nil && r.reason == ErrUnknownKey {
+	if r != nil && r.reason == errUnknownKey {
 		if newer := j.keys.newer(ctx, keys); newer != keys {
 			known = j.verifiedWith(newer)
 			p, r = j.verify(text, newer)
@@ -117,11 +117,11 @@ type payload struct {
 func (j *JWT) verify(text string, keys *keySet) (*payload, *refusal) {
 	token, err := jwt.ParseSigned(text, algorithms())
 	if e, ok := errors.AsType[*jose.ErrUnexpectedSignatureAlgorithm](err); ok {
-		return nil, refuse(ErrBadAlgorithm, "its algorithm is %.20q; let the issuer use one of %s",
+		return nil, refuse(errBadAlgorithm, "its algorithm is %.20q; let the issuer use one of %s",
 			e.Got, algorithms())
 	}
 	if err != nil {
-		return nil, refuse(ErrMalformed, "it is not a signed JWT; some issuers send opaque or "+
+		return nil, refuse(errMalformed, "it is not a signed JWT; some issuers send opaque or "+
 			"encrypted tokens unless the client asks for an audience")
 	}
 	key, r := j.keyOf(&token.Headers[0], keys)
@@ -131,10 +131,10 @@ func (j *JWT) verify(text string, keys *keySet) (*payload, *refusal) {
 	p := new(payload)
 	switch err := token.Claims(key.key, &p.Claims, &p.all); {
 	case errors.Is(err, jose.ErrCryptoFailure):
-		return nil, refuse(ErrBadSignature, "the key %.70q did not sign this text; check that the "+
+		return nil, refuse(errBadSignature, "the key %.70q did not sign this text; check that the "+
 			"token is whole, and comes from this issuer", key.id)
 	case err != nil:
-		return nil, refuse(ErrMalformed, "its claims do not follow RFC 7519: %.200q", err.Error())
+		return nil, refuse(errMalformed, "its claims do not follow RFC 7519: %.200q", err.Error())
 	}
 	return p, cmp.Or(j.checkIssuer(p, key), j.checkAudience(p), checkTimes(p))
 }
@@ -142,17 +142,17 @@ func (j *JWT) verify(text string, keys *keySet) (*payload, *refusal) {
 // keyOf returns the configured key that a header names. It never follows a URL in the header.
 func (j *JWT) keyOf(h *jose.Header, keys *keySet) (*publicKey, *refusal) {
 	if h.JSONWebKey != nil || h.ExtraHeaders["x5u"] != nil {
-		return nil, refuse(ErrForeignKey, "its header brings a key in jwk or x5u; nodes trust only "+
+		return nil, refuse(errForeignKey, "its header brings a key in jwk or x5u; nodes trust only "+
 			"%s.jwks", j.cfg.section())
 	}
 	if jku := h.ExtraHeaders["jku"]; jku != nil && (j.keys.url == "" || jku != j.keys.url) {
 		url, _ := jku.(string)
-		return nil, refuse(ErrForeignKey, "its jku %.200q differs from %s.jwks", url, j.cfg.section())
+		return nil, refuse(errForeignKey, "its jku %.200q differs from %s.jwks", url, j.cfg.section())
 	}
 	if key := keys.find(h.KeyID, h.Algorithm); key != nil {
 		return key, nil
 	}
-	return nil, refuse(ErrUnknownKey, "it needs the key %.70q for %s, but %s.jwks has %s",
+	return nil, refuse(errUnknownKey, "it needs the key %.70q for %s, but %s.jwks has %s",
 		h.KeyID, h.Algorithm, j.cfg.section(), keys)
 }
 
@@ -165,16 +165,16 @@ func (j *JWT) checkIssuer(p *payload, key *publicKey) *refusal {
 		// Everybody can own a directory and fill its other claims, so it gets only its own tenant.
 		id, _ := p.all["tid"].(string)
 		if j.cfg.TenantClaim != "tid" || id == "" || strings.Contains(id, "*") {
-			return refuse(ErrWrongIssuer, "%s in %s.issuer needs tenant_claim: tid, and a token "+
+			return refuse(errWrongIssuer, "%s in %s.issuer needs tenant_claim: tid, and a token "+
 				"with a directory in that claim", anyDirectory, j.cfg.section())
 		}
 		want = strings.ReplaceAll(want, anyDirectory, id)
 		if key.issuer != "" && strings.ReplaceAll(key.issuer, anyDirectory, id) != want {
-			return refuse(ErrWrongIssuer, "its key signs only for %.200q", key.issuer)
+			return refuse(errWrongIssuer, "its key signs only for %.200q", key.issuer)
 		}
 	}
 	if want != "" && p.Issuer != want {
-		return refuse(ErrWrongIssuer, "its claim iss is %.200q, but %s.issuer is %q", p.Issuer,
+		return refuse(errWrongIssuer, "its claim iss is %.200q, but %s.issuer is %q", p.Issuer,
 			j.cfg.section(), want)
 	}
 	return nil
@@ -191,7 +191,7 @@ func (j *JWT) checkAudience(p *payload) *refusal {
 	for _, audience := range *j.audiences {
 		quoted = append(quoted, strconv.Quote(audience))
 	}
-	return refuse(ErrWrongAudience, "%s.audience is %s, but %s; %[1]s.audience_claim selects "+
+	return refuse(errWrongAudience, "%s.audience is %s, but %s; %[1]s.audience_claim selects "+
 		"the claim", j.cfg.section(), strings.Join(quoted, " or "), p.all.describe(claim))
 }
 
@@ -203,13 +203,13 @@ func checkTimes(p *payload) *refusal {
 	}
 	switch err := p.ValidateWithLeeway(jwt.Expected{Time: now}, clockSkew); {
 	case p.Expiry == nil:
-		return refuse(ErrMalformed, "it has no claim exp; ask the issuer for a token that expires")
+		return refuse(errMalformed, "it has no claim exp; ask the issuer for a token that expires")
 	case errors.Is(err, jwt.ErrExpired):
 		return at(ErrExpired, "exp", p.Expiry)
 	case errors.Is(err, jwt.ErrNotValidYet):
-		return at(ErrNotYetValid, "nbf", p.NotBefore)
+		return at(errNotYetValid, "nbf", p.NotBefore)
 	case err != nil:
-		return at(ErrNotYetValid, "iat", p.IssuedAt)
+		return at(errNotYetValid, "iat", p.IssuedAt)
 	}
 	return nil
 }

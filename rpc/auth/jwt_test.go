@@ -188,41 +188,41 @@ func TestJWTRefusals(t *testing.T) {
 		"within the clock skew": {i.sign(t, "ES256", at("exp", -50*time.Second)), nil},
 		"begins soon":           {i.sign(t, "ES256", at("nbf", 50*time.Second)), nil},
 		"expired":               {i.sign(t, "ES256", at("exp", -70*time.Second)), ErrExpired},
-		"not yet valid":         {i.sign(t, "ES256", at("nbf", 70*time.Second)), ErrNotYetValid},
-		"issued in the future":  {i.sign(t, "ES256", at("iat", 70*time.Second)), ErrNotYetValid},
-		"no end":                {claim("exp", nil), ErrMalformed},
-		"wrong issuer":          {claim("iss", "https://issuer/"), ErrWrongIssuer},
-		"no issuer":             {claim("iss", nil), ErrWrongIssuer},
-		"wrong audience":        {claim("aud", "tenantry2"), ErrWrongAudience},
-		"no audience":           {claim("aud", nil), ErrWrongAudience},
-		"no signature":          {withToken(unsigned), ErrBadAlgorithm},
-		"signature removed":     {withToken(parts[0] + "." + parts[1] + "."), ErrBadSignature},
+		"not yet valid":         {i.sign(t, "ES256", at("nbf", 70*time.Second)), errNotYetValid},
+		"issued in the future":  {i.sign(t, "ES256", at("iat", 70*time.Second)), errNotYetValid},
+		"no end":                {claim("exp", nil), errMalformed},
+		"wrong issuer":          {claim("iss", "https://issuer/"), errWrongIssuer},
+		"no issuer":             {claim("iss", nil), errWrongIssuer},
+		"wrong audience":        {claim("aud", "tenantry2"), errWrongAudience},
+		"no audience":           {claim("aud", nil), errWrongAudience},
+		"no signature":          {withToken(unsigned), errBadAlgorithm},
+		"signature removed":     {withToken(parts[0] + "." + parts[1] + "."), errBadSignature},
 		"HMAC with a public key": {
-			i.signWith(t, hmac, nil, nil), ErrBadAlgorithm,
+			i.signWith(t, hmac, nil, nil), errBadAlgorithm,
 		},
 		"key of another algorithm": {i.signWith(t, jose.SigningKey{
 			Algorithm: jose.ES256,
 			Key:       jose.JSONWebKey{Key: attacker.private("ES256"), KeyID: "RS256"},
-		}, nil, nil), ErrUnknownKey},
-		"another key with the id": {attacker.sign(t, "ES256", nil), ErrBadSignature},
+		}, nil, nil), errUnknownKey},
+		"another key with the id": {attacker.sign(t, "ES256", nil), errBadSignature},
 		"key in the token": {
-			attacker.signWith(t, own, &jose.SignerOptions{EmbedJWK: true}, nil), ErrForeignKey,
+			attacker.signWith(t, own, &jose.SignerOptions{EmbedJWK: true}, nil), errForeignKey,
 		},
 		"URL of keys in the token": {
-			i.signWith(t, own, with("jku", "https://attacker"), nil), ErrForeignKey,
+			i.signWith(t, own, with("jku", "https://attacker"), nil), errForeignKey,
 		},
 		"URL of a certificate in the token": {
-			i.signWith(t, own, with("x5u", "https://attacker"), nil), ErrForeignKey,
+			i.signWith(t, own, with("x5u", "https://attacker"), nil), errForeignKey,
 		},
 		"other claims": {
-			withToken(parts[0] + "." + otherClaims + "." + parts[2]), ErrBadSignature,
+			withToken(parts[0] + "." + otherClaims + "." + parts[2]), errBadSignature,
 		},
-		"not a token": {withToken("secret"), ErrMalformed},
-		"33 KiB":      {withToken(strings.Repeat("x", 33<<10)), ErrTooLong},
+		"not a token": {withToken("secret"), errMalformed},
+		"33 KiB":      {withToken(strings.Repeat("x", 33<<10)), errTooLong},
 		"two headers": {
-			http.Header{"Authorization": {"Bearer " + valid, "Bearer " + valid}}, ErrMalformed,
+			http.Header{"Authorization": {"Bearer " + valid, "Bearer " + valid}}, errMalformed,
 		},
-		"other scheme": {http.Header{"Authorization": {"Basic " + valid}}, ErrMalformed},
+		"other scheme": {http.Header{"Authorization": {"Basic " + valid}}, errMalformed},
 		"none":         {http.Header{"X-Token": {valid}}, ErrMissing},
 	} {
 		for range 2 { // the second time, a valid token is known
@@ -244,7 +244,7 @@ func TestJWTWithoutKeyID(t *testing.T) {
 	}
 	i.addAs("second", "ES256", newIssuer(t).private("ES256"))
 	if _, err := newVerifier(t, i).Authenticate(t.Context(),
-		i.signWith(t, anonymous, nil, nil)); !errors.Is(err, ErrUnknownKey) {
+		i.signWith(t, anonymous, nil, nil)); !errors.Is(err, errUnknownKey) {
 		t.Errorf("one of two keys: %v", err)
 	}
 }

@@ -136,8 +136,8 @@ func TestMembersOfKeys(t *testing.T) {
 	token := i.signMembers(t, `"iss":"https://entra/d","tid":"d"`)
 	for members, want := range map[string]error{
 		`"issuer":"https://entra/{tenantid}"`: nil, `"issuer":"https://entra/d"`: nil,
-		`"issuer":"https://entra/other"`: ErrWrongIssuer, `"x5t":"padded==","x5c":["?"]`: nil,
-		`"alg":"ES256"`: nil, `"alg":"ES384"`: ErrUnknownKey,
+		`"issuer":"https://entra/other"`: errWrongIssuer, `"x5t":"padded==","x5c":["?"]`: nil,
+		`"alg":"ES256"`: nil, `"alg":"ES384"`: errUnknownKey,
 	} {
 		text := strings.ReplaceAll(string(i.document(t)), `"kty"`, members+`,"kty"`)
 		keys, err := ParseKeys([]byte(text))
@@ -166,7 +166,7 @@ func TestAlgorithms(t *testing.T) {
 	i.addAs("bound", "PS256", r)
 	i.keys[len(i.keys)-1].Algorithm = "RS256"
 	_, err := newVerifier(t, i).Authenticate(t.Context(), i.sign(t, "bound", nil))
-	if !errors.Is(err, ErrUnknownKey) {
+	if !errors.Is(err, errUnknownKey) {
 		t.Errorf("a key for another algorithm: %v", err)
 	}
 }
@@ -179,7 +179,7 @@ func TestJKU(t *testing.T) {
 	inBubble(t, i, func(t *testing.T, r running) {
 		r.expect(t, "the configured URL", with("https://issuer/keys"), nil)
 		for _, jku := range []any{"https://issuer/keys/x", "http://issuer/keys", "", []string{"a"}} {
-			r.expect(t, "another URL", with(jku), ErrForeignKey)
+			r.expect(t, "another URL", with(jku), errForeignKey)
 		}
 		if n := r.server.serve(i); n != 1 {
 			t.Errorf("%d requests for keys", n)
@@ -204,7 +204,7 @@ func TestOnlyKeySetsReplaceKeys(t *testing.T) {
 		}
 	}
 	for body, want := range map[string]error{
-		`{"keys":[]}`: ErrUnknownKey, `{"keys":[{"kty":"future"}]}`: ErrUnknownKey,
+		`{"keys":[]}`: errUnknownKey, `{"keys":[{"kty":"future"}]}`: errUnknownKey,
 		``: nil, `{}`: nil, `null`: nil, `{"keys":null}`: nil, `{"keys":{}}`: nil, `{"keys":[`: nil,
 		`{"error":"busy"}`: nil, `<html>`: nil,
 	} {

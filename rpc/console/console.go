@@ -17,9 +17,9 @@ import (
 //go:embed dist
 var dist embed.FS
 
-// Policy is the Content-Security-Policy of the page. Its scripts and styles are files, and it talks
+// policy is the Content-Security-Policy of the page. Its scripts and styles are files, and it talks
 // only to the port that served it.
-const Policy = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+const policy = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // Handler serves the files of the page. It responds with 404 to all other paths.
 func Handler() http.Handler {
@@ -86,7 +86,7 @@ func load() map[string]file {
 
 func (f *file) serve(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	h.Set("Content-Security-Policy", Policy)
+	h.Set("Content-Security-Policy", policy)
 	h.Set("Content-Type", f.contentType)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "no-referrer")

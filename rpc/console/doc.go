@@ -1,4 +1,5 @@
-// Package console is the web page for operators. The admin port serves it at its root.
+// Package console is internal to Tenantry. It is the web page for operators. The admin port serves
+// it at its root.
 //
 // "make console" builds the folder src into dist. Both are committed, so that "go build" needs no
 // Node.js. The page calls the services of package rpc on its own port with

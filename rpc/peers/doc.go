@@ -1,4 +1,4 @@
-// Package peers calls the other nodes of the cluster.
+// Package peers is internal to Tenantry. It calls the other nodes of the cluster.
 //
 //	[Peers.Get]       gets an entry or a decision from the owners of a tenant
 //	[Peers.Add]       does the same for many, with one wait for their [Group]

@@ -1,4 +1,5 @@
-// Package resp serves the Redis protocol, RESP2 and RESP3, so that any Redis client can read.
+// Package resp is internal to Tenantry. It serves the Redis protocol, RESP2 and RESP3, so that any
+// Redis client can read.
 //
 // A [Server] has one goroutine for each connection. It answers all commands that have arrived, and
 // sends the replies together. Reads take the same way as in the other protocols: through

@@ -1,5 +1,5 @@
-// Package server serves HTTP/1.1 and HTTP/2 on one listener, with and without TLS, and protects
-// itself from slow and greedy callers. It knows nothing about Tenantry.
+// Package server is internal to Tenantry. It serves HTTP/1.1 and HTTP/2 on one listener, with and
+// without TLS, and protects itself from slow and greedy callers. It knows no API.
 //
 // Connections, calls, and request bodies are bounded, and so is each wait for a slow caller. At a
 // bound, the client that uses the most is refused first.

@@ -241,7 +241,7 @@ func TestLimitsScale(t *testing.T) {
 		}
 	}), nil)
 	s.ScaleLimits(func() float64 { return 0.25 })
-	if n := s.listener.limit(); n > DefaultMaxConnections/4 {
+	if n := s.listener.limit(); n > defaultMaxConnections/4 {
 		t.Errorf("%d connections", n)
 	}
 	body := func(n int) io.Reader { return strings.NewReader(strings.Repeat("x", n)) }
@@ -447,8 +447,8 @@ func TestHostOf(t *testing.T) {
 
 func TestMaxConnectionsFollowsTheProcess(t *testing.T) {
 	for files, want := range map[uint64]int{
-		1: 1, 256: 128, 4096: 3072, 20_000: 18_976, 1 << 20: DefaultMaxConnections,
-		1<<64 - 1: DefaultMaxConnections,
+		1: 1, 256: 128, 4096: 3072, 20_000: 18_976, 1 << 20: defaultMaxConnections,
+		1<<64 - 1: defaultMaxConnections,
 	} {
 		if got := maxConnections(files); got != want {
 			t.Errorf("%d files: got %d, want %d", files, got, want)

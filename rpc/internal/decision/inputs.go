@@ -29,10 +29,10 @@ func (q *Question) AppendInputs(inputs []Input, o Options) []Input {
 	if q.Type.ChecksRoles() && o.Plan {
 		inputs = append(inputs, Input{KindPlan, q.Tenant})
 	}
-	if q.Type.ChecksCost() {
+	if q.Type.checksCost() {
 		inputs = append(inputs, Input{KindCreditConfig, q.Operation})
 	}
-	if q.Type.ChecksBalance() && !q.needsAccount(o) {
+	if q.Type.checksBalance() && !q.needsAccount(o) {
 		inputs = append(inputs, Input{KindCreditBalance, o.payer(q)})
 	}
 	return inputs
@@ -78,7 +78,7 @@ func (q *Question) Dependents(in Input, document Document, o Options) (inputs []
 // the operation is known to be free. LookUp must fail rather than wait.
 func (q *Question) SkipsBalance(o Options,
 	lookUp func(Input) (document Document, exists bool, err error)) bool {
-	if !q.HidesBalance || !q.Type.ChecksBalance() {
+	if !q.HidesBalance || !q.Type.checksBalance() {
 		return false
 	}
 	config, exists, err := lookUp(Input{KindCreditConfig, q.Operation})
@@ -91,7 +91,7 @@ func (q *Question) SkipsBalance(o Options,
 }
 
 func (q *Question) needsAccount(o Options) bool {
-	return q.Type.ChecksBalance() && o.Payer == PayerAccount
+	return q.Type.checksBalance() && o.Payer == PayerAccount
 }
 
 // payer returns the key of the balance, unless accounts pay.

@@ -5,22 +5,22 @@ import "errors"
 // maxQuantityDigits bounds the text of a quantity, and its digits before and after the point.
 const maxQuantityDigits = 64
 
-// ErrQuantity describes a valid quantity.
-var ErrQuantity = errors.New(
+// errQuantity describes a valid quantity.
+var errQuantity = errors.New(
 	"write a decimal number above 0 with at most 64 digits, such as 3 or 0.5")
 
 // Quantity says how many times a question counts the cost. The zero value counts it once.
 type Quantity struct{ text string }
 
-// ParseQuantity parses a JSON number above 0. The error is [ErrQuantity].
+// ParseQuantity parses a JSON number above 0. The error describes a valid one.
 func ParseQuantity(text string) (Quantity, error) {
 	if len(text) > maxQuantityDigits {
-		return Quantity{}, ErrQuantity
+		return Quantity{}, errQuantity
 	}
 	d, ok := parseDecimal(text)
 	decimals := int64(len(d.digits)) - d.exponent
 	if !ok || d.sign() <= 0 || d.exponent > maxQuantityDigits || decimals > maxQuantityDigits {
-		return Quantity{}, ErrQuantity
+		return Quantity{}, errQuantity
 	}
 	return Quantity{text}, nil
 }

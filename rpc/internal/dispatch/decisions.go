@@ -120,7 +120,7 @@ type CombinedFreshness struct {
 }
 
 // Combine counts the inputs of a decision as answers, and returns their freshness. It ignores
-// those with an error. There are at most MaxKeyStates.
+// those with an error. There are at most maxKeyStates.
 func (d *Dispatcher) Combine(inputs []Input, withToken bool) (c CombinedFreshness) {
 	d.answers.countForAudit()
 	if withToken {

@@ -48,7 +48,7 @@ func AuthorizeTenant(ctx context.Context, tenant string, scope auth.Scope) error
 		return Unauthenticated(nil)
 	}
 	if c.Scope&scope != scope || !c.Tenants.Contains(tenant) {
-		return Forbidden(c.Name, tenant)
+		return forbidden(c.Name, tenant)
 	}
 	return nil
 }
@@ -61,7 +61,7 @@ func AuthorizeScope(ctx context.Context, scope auth.Scope) (*auth.Caller, error)
 		return nil, Unauthenticated(nil)
 	}
 	if c.Scope&scope != scope {
-		return nil, Forbidden(c.Name, "")
+		return nil, forbidden(c.Name, "")
 	}
 	return c, nil
 }
@@ -71,7 +71,7 @@ func AuthorizeScope(ctx context.Context, scope auth.Scope) (*auth.Caller, error)
 func AuthorizeOperator(ctx context.Context) error {
 	c, err := AuthorizeScope(ctx, auth.ScopeAdmin)
 	if err == nil && !c.Tenants.All() {
-		err = Forbidden(c.Name, "")
+		err = forbidden(c.Name, "")
 	}
 	return err
 }

@@ -109,9 +109,9 @@ func keysMissing() *Error {
 	}
 }
 
-// Forbidden reports that a caller lacks a scope, or may not access a tenant. Without a tenant, the
+// forbidden reports that a caller lacks a scope, or may not access a tenant. Without a tenant, the
 // error concerns the whole call.
-func Forbidden(caller, tenant string) *Error {
+func forbidden(caller, tenant string) *Error {
 	message := caller + " has no permission for this call"
 	if tenant != "" {
 		message = "tenant: " + caller + " has no permission for " + tenant
@@ -124,11 +124,6 @@ func UnknownMember() *Error {
 	return &Error{
 		Code: connect.CodeNotFound, Reason: "unknown_member", Message: "node: no member has this name",
 	}
-}
-
-// Unimplemented reports that this node does not serve a method or path.
-func Unimplemented(what string) *Error {
-	return &Error{Code: connect.CodeUnimplemented, Message: what + " is not served by this node"}
 }
 
 // LimitExceeded names the limit that a request exceeds.
@@ -146,13 +141,13 @@ func Unreachable(node string, cause error) *Error {
 	}
 }
 
-// Panicked converts a recovered panic. The value and the stack go only to the log.
-func Panicked(value any) error { return fmt.Errorf("panic: %v\n%s", value, debug.Stack()) }
+// fromPanic converts a recovered panic. The value and the stack go only to the log.
+func fromPanic(value any) error { return fmt.Errorf("panic: %v\n%s", value, debug.Stack()) }
 
 // Recover recovers from a panic and passes it to fail as an error. Defer it in each goroutine.
 func Recover(fail func(error)) {
 	if p := recover(); p != nil {
-		fail(Panicked(p))
+		fail(fromPanic(p))
 	}
 }
 
@@ -168,7 +163,7 @@ func asError(err error) *Error {
 		if e.Kind == decision.KindCreditConfig || e.Kind == decision.KindCreditBalance {
 			message += "; to decide without credits, skip them or use permits"
 		}
-		return &Error{Code: connect.CodeFailedPrecondition, Reason: ReasonUnknownKind, Message: message}
+		return &Error{Code: connect.CodeFailedPrecondition, Reason: reasonUnknownKind, Message: message}
 	}
 	if e := asUnavailable(err); e != nil {
 		return e
@@ -228,8 +223,8 @@ const ReasonStale = "stale"
 // ReasonWatchLimit is the reason of [shard.ErrWatchLimit].
 const ReasonWatchLimit = "watch_limit"
 
-// ReasonUnknownKind is the reason of a [shard.UnknownKindError].
-const ReasonUnknownKind = "unknown_kind"
+// reasonUnknownKind is the reason of a [shard.UnknownKindError].
+const reasonUnknownKind = "unknown_kind"
 
 // reasonNotHeld is the reason of [shard.ErrNotHeld].
 const reasonNotHeld = "not_held"

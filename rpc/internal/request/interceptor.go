@@ -144,7 +144,7 @@ func (i *interceptor) WrapStreamingHandler(
 func (i *interceptor) finish(ctx context.Context, header http.Header, call *Call, panicked any,
 	err error) error {
 	if panicked != nil {
-		err = Panicked(panicked)
+		err = fromPanic(panicked)
 	}
 	if err == nil {
 		call.End(0)

@@ -1,4 +1,5 @@
-// Package tlstest issues certificates for tests and trials, as net/http/httptest starts servers.
+// Package tlstest is internal to Tenantry. It issues certificates for tests and trials, as
+// net/http/httptest starts servers.
 //
 //	authority := tlstest.NewAuthority(t.TempDir())
 //	node := authority.Issue("tenantry-node")
