@@ -14,7 +14,7 @@ func newBenchmarkTenant(b *testing.B, keys int) (*Cache, *Tenant, *Kind) {
 		Name: "cost", Class: Critical, Listed: true,
 		TTL: time.Hour, NegativeTTL: time.Minute, MaxStale: time.Minute,
 	}
-	c := New(Config{
+	c := NewWithDefaults(Config{
 		Kinds: []*Kind{k}, Origin: guard(newFakeOrigin()), ProofTTL: time.Hour, NodeBytes: 8 << 30,
 		MaxLag: testMaxLag,
 	})

@@ -55,14 +55,14 @@ func newFixture(t *testing.T, configure func(*Config)) *fixture {
 		},
 	}
 	cfg := Config{
-		Kinds: []*Kind{f.cost, f.user}, Origin: guard(f.origin), OriginTimeout: requestTimeout * 5 / 4,
+		Kinds: []*Kind{f.cost, f.user}, Origin: guard(f.origin),
 
-		MaxLag: testMaxLag, DecisionTimeout: 2 * time.Second, SoftTimeout: 200 * time.Millisecond,
+		MaxLag: testMaxLag, SoftTimeout: 200 * time.Millisecond,
 	}
 	if configure != nil {
 		configure(&cfg)
 	}
-	f.cache = New(cfg)
+	f.cache = NewWithDefaults(cfg)
 	f.bus = f.cache.NewBusState()
 	f.tenant = f.cache.NewTenant("acme", f.bus)
 	return f
@@ -291,6 +291,11 @@ type FakeService interface {
 
 // NewReader returns the real reader of a service. TestMain sets it.
 var NewReader func(s FakeService, timeout time.Duration) Origin
+
+// NewWithDefaults is cachetest.New. TestMain sets it.
+var NewWithDefaults func(Config) *Cache
+
+const defaultTenantBytes = 16 << 20
 
 // requestTimeout is the default of origin.timeout.
 const requestTimeout = 2 * time.Second

@@ -159,16 +159,6 @@ func (f *flight) restart() {
 	}
 }
 
-// wait waits until the flight has landed or ctx ends.
-func (f *flight) wait(ctx context.Context) (landed bool) {
-	select {
-	case <-f.done:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 func (f *flight) hasLanded() bool {
 	select {
 	case <-f.done:

@@ -232,7 +232,8 @@ func TestReadCountsOfKindsNeverFall(t *testing.T) {
 }
 
 func TestAdaptiveTTLChanges(t *testing.T) {
-	inBubble(t, withAdaptiveTTL, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
+		f.cache.SetAdaptiveTTL(adaptive)
 		f.origin.put("user", "a", doc("{}", 0))
 		f.want(f.user, "a", "{} fresh origin")
 		s := f.tenant.stores.get(f.user)

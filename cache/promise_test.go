@@ -38,8 +38,10 @@ type item struct {
 }
 
 const (
-	// promisedBound is the default of Config.Bound.
+	// promisedBound is the default of coherence.bound.
 	promisedBound = 4 * time.Second
+	// proofTTL is the default of coherence.proof_ttl.
+	proofTTL = 3 * time.Second
 	// maxTTLFactor is the highest factor of an adaptive TTL in these tests.
 	maxTTLFactor = 2
 )
@@ -157,7 +159,7 @@ func TestPromiseBehindOrigins(t *testing.T) {
 		restores, misses   bool
 	}{
 		{name: "promised lag", lag: 2 * time.Second},
-		{name: "long lag", lag: 9 * time.Second, slack: testMaxLag + defaultProofTTL},
+		{name: "long lag", lag: 9 * time.Second, slack: testMaxLag + proofTTL},
 		{name: "missed events", lag: 9 * time.Second, slack: 55 * time.Second, misses: true},
 		{name: "cached", cached: 15 * time.Second},
 		{name: "restored", restores: true},

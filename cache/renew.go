@@ -36,7 +36,7 @@ func (alone) Exists(string) bool                            { return false }
 
 func (alone) Peek(context.Context, string, *Kind, string) (a Answer, ok bool) { return a, false }
 
-// SetPace limits the background requests in a second that no event has caused. Default 500.
+// SetPace limits the background requests in a second that no event has caused.
 func (c *Cache) SetPace(perSecond int) { c.queue.SetPace(perSecond) }
 
 // Pace waits for the turn of a loader's request; see [Tenant.Refresh]. It needs [Cache.Run], and

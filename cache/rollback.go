@@ -96,8 +96,8 @@ func (r rereader) askLeader(e *entry) {
 	}
 }
 
-// confirms reports whether another node has read the value of an event from the origin. Only a read after
-// the event counts: the origin may have been restored since an earlier one.
+// confirms reports whether another node has read the value of an event from the origin. Only a read
+// after the event counts: the origin may have been restored since an earlier one.
 func confirms(a *Answer, e *entry, sent instant, promised time.Duration) bool {
 	wasRead := a.Source != SourceEvent && sent.Add(-a.Age) > e.Verified.Add(promised/2)
 	isSame := a.Versioned && a.Version == e.Version && !a.Absent &&

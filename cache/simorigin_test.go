@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/demand"
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // simOrigin adds a random latency before and after each read.
@@ -38,7 +39,7 @@ func (o *simOrigin) sleep(ctx context.Context) {
 		d = min(d, requestTimeout/3)
 	}
 	o.mu.Unlock()
-	pause(ctx, d)
+	wakeup.Sleep(ctx, d)
 }
 
 // endTimeouts lets all further reads end in time.
@@ -48,17 +49,10 @@ func (o *simOrigin) endTimeouts() {
 	o.isPunctual = true
 }
 
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
-
 func (o *simOrigin) Item(ctx context.Context, tenant string, k *Kind,
 	key, etag string) (Document, error) {
 	if tenant == neighborName {
-		pause(ctx, time.Second)
+		wakeup.Sleep(ctx, time.Second)
 		return doc("1", 0), nil
 	}
 	o.sleep(ctx)
@@ -76,7 +70,7 @@ func (o *simOrigin) Item(ctx context.Context, tenant string, k *Kind,
 func (o *simOrigin) Items(ctx context.Context, tenant string, k *Kind,
 	after, etag string) ([]Document, ListResult, error) {
 	if tenant == neighborName {
-		pause(ctx, 3*time.Second)
+		wakeup.Sleep(ctx, 3*time.Second)
 		return nil, ListResult{}, errOutage
 	}
 	o.sleep(ctx)

@@ -83,9 +83,6 @@ func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 		c.SoftTimeout = rapid.SampledFrom([]time.Duration{
 			0, 50 * time.Millisecond, 200 * time.Millisecond,
 		}).Draw(r, "soft timeout")
-		if rapid.Bool().Draw(r, "adaptive TTL") {
-			c.AdaptiveTTL = AdaptiveTTL{Min: 0.25, Max: maxTTLFactor}
-		}
 		seed := rapid.Uint64().Draw(r, "seed")
 		n.distant = &simOrigin{
 			fakeOrigin: serviceOf(c).(*fakeOrigin), rnd: rand.New(rand.NewPCG(seed, 0)),
@@ -109,6 +106,9 @@ func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 			return own
 		}
 	})
+	if rapid.Bool().Draw(r, "adaptive TTL") {
+		n.cache.SetAdaptiveTTL(AdaptiveTTL{Min: 0.25, Max: maxTTLFactor})
+	}
 	n.cost.TTL, n.user.TTL = time.Minute, 30*time.Second
 	n.cost.Listed = rapid.Bool().Draw(r, "cost is listed")
 	n.cost.CheckEvents = rapid.Bool().Draw(r, "cost grants access")
@@ -127,6 +127,7 @@ func (n *simNode) addPeer(t *testing.T) {
 	p := &simNode{r: n.r, connected: true, mu: n.mu, items: n.items, other: n.other}
 	p.fixture = newFixture(t, func(c *Config) { *c = n.cache.cfg })
 	p.origin, p.cost, p.user = n.origin, n.cost, n.user
+	p.cache.SetAdaptiveTTL(*n.cache.adaptiveTTL.Load())
 	p.distant = n.distant
 	p.jammer = n.jammer
 	p.cache.Follow(simLeader{n.tenant})

@@ -100,7 +100,7 @@ func TestReadsOfClosedTenantsCount(t *testing.T) {
 
 // The total number of reads never falls, even if tenants are closed while it is collected.
 func TestReadCountsNeverFall(t *testing.T) {
-	c := New(Config{
+	c := NewWithDefaults(Config{
 		Kinds: []*Kind{{Name: "cost", Class: Critical, TTL: time.Hour}}, Origin: guard(newFakeOrigin()),
 	})
 	kind, bus := c.cfg.Kinds[0], c.NewBusState()

@@ -54,7 +54,7 @@ type AdaptiveTTL struct {
 	Min, Max float64
 }
 
-// SetAdaptiveTTL replaces [Config.AdaptiveTTL]. Entries keep their TTL.
+// SetAdaptiveTTL turns the adaptation on or off. It is off at first. Entries keep their TTL.
 func (c *Cache) SetAdaptiveTTL(a AdaptiveTTL) { c.adaptiveTTL.Store(&a) }
 
 func (a *AdaptiveTTL) clamp(factor float64) float64 { return min(max(factor, a.Min), a.Max) }

@@ -6,21 +6,23 @@ import (
 	"time"
 )
 
-func withAdaptiveTTL(c *Config) { c.AdaptiveTTL = AdaptiveTTL{Min: 0.25, Max: 4} }
+// adaptive has the defaults of kinds.adaptive_ttl.
+var adaptive = AdaptiveTTL{Min: 0.25, Max: 4}
 
 func TestAdaptiveTTL(t *testing.T) {
 	for name, test := range map[string]struct {
-		configure func(*Config)
-		hits      int // between two expiries
-		want      time.Duration
+		limits AdaptiveTTL
+		hits   int // between two expiries
+		want   time.Duration
 	}{
-		"misses raise it":                 {withAdaptiveTTL, 0, 20 * time.Minute},
-		"hits lower it":                   {withAdaptiveTTL, 10, 75 * time.Second},
-		"a balance leaves it unchanged":   {withAdaptiveTTL, 1, 5 * time.Minute},
-		"without adaptation it is stable": {nil, 0, 5 * time.Minute},
+		"misses raise it":                 {adaptive, 0, 20 * time.Minute},
+		"hits lower it":                   {adaptive, 10, 75 * time.Second},
+		"a balance leaves it unchanged":   {adaptive, 1, 5 * time.Minute},
+		"without adaptation it is stable": {AdaptiveTTL{}, 0, 5 * time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, test.configure, func(f *fixture) {
+			inBubble(t, nil, func(f *fixture) {
+				f.cache.SetAdaptiveTTL(test.limits)
 				f.origin.put("user", "u", doc("{}", 0))
 				for range 8 * adaptWindow {
 					f.want(f.user, "u", "{} fresh origin")
@@ -39,7 +41,8 @@ func TestAdaptiveTTL(t *testing.T) {
 }
 
 func TestAdaptiveTTLIgnoresOtherMisses(t *testing.T) {
-	inBubble(t, withAdaptiveTTL, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
+		f.cache.SetAdaptiveTTL(adaptive)
 		for i := range 3 * adaptWindow {
 			f.want(f.user, fmt.Sprint(i), "absent fresh origin")
 			f.invalidate(f.user, "0", 0)
@@ -54,7 +57,8 @@ func TestAdaptiveTTLIgnoresOtherMisses(t *testing.T) {
 // The adaptive TTL applies to new entries, including those from events. It does not apply to
 // existing entries and to absences.
 func TestAdaptiveTTLAppliesToNewValues(t *testing.T) {
-	inBubble(t, withAdaptiveTTL, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
+		f.cache.SetAdaptiveTTL(adaptive)
 		f.withoutLag()
 		f.origin.put("user", "before", doc("{}", 0))
 		f.origin.put("user", "after", doc("{}", 0))
@@ -83,7 +87,8 @@ func (f *fixture) ttl(k *Kind, key string) time.Duration {
 }
 
 func TestAdaptiveTTLIgnoresAbsencesAndCriticalKinds(t *testing.T) {
-	inBubble(t, withAdaptiveTTL, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
+		f.cache.SetAdaptiveTTL(adaptive)
 		f.withoutLag()
 		f.withoutList()
 		f.origin.put("cost", "a", doc("1", 1))
@@ -137,7 +142,8 @@ func TestListedEntriesExpireAtDifferentTimes(t *testing.T) {
 }
 
 func TestUnpublishedChangeShowsWithinTheBound(t *testing.T) {
-	inBubble(t, withAdaptiveTTL, func(f *fixture) {
+	inBubble(t, nil, func(f *fixture) {
+		f.cache.SetAdaptiveTTL(adaptive)
 		f.withoutLag()
 		f.user.TTL, f.user.OptionalEvents = 5*time.Second, true
 		bound := f.cache.cfg.Bound

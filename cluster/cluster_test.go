@@ -232,10 +232,10 @@ func TestFormedWaitsForFirstJoin(t *testing.T) {
 }
 
 func TestConfigErrors(t *testing.T) {
-	_, err := New(Config{
+	_, err := New(complete(Config{
 		Name: "a b", Zone: string(make([]byte, 33)), Keys: [][]byte{make([]byte, 5)}, Join: []string{"x"},
 		RejoinInterval: 1, Expect: -1, ExpectTimeout: -1,
-	})
+	}))
 	want := `cluster: name "a b": has spaces, control characters, or invalid UTF-8
 address: is missing
 zone "` + strings.Repeat(`\x00`, 33) + `"…: has 33 bytes, limit 32
@@ -288,10 +288,10 @@ tenantry_members{state="suspect"} 0
 
 func TestRegistererRejectsSecondCluster(t *testing.T) {
 	cfg := Config{Name: "a", Address: "a:1", Registerer: prometheus.NewRegistry()}
-	if _, err := New(cfg); err != nil {
+	if _, err := New(complete(cfg)); err != nil {
 		t.Fatal(err)
 	}
-	_, err := New(cfg)
+	_, err := New(complete(cfg))
 	if _, ok := errors.AsType[prometheus.AlreadyRegisteredError](err); !ok {
 		t.Errorf("error %v", err)
 	}
@@ -300,7 +300,7 @@ func TestRegistererRejectsSecondCluster(t *testing.T) {
 // memberlist drops an update whose incarnation number a refutation has overtaken.
 func TestDroppedMetadataIsSentAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := New(Config{Name: "n1", Address: "10.0.0.1:7070", Algorithm: "ring/1"})
+		c, err := New(complete(Config{Name: "n1", Address: "10.0.0.1:7070", Algorithm: "ring/1"}))
 		if err != nil {
 			t.Fatal(err)
 		}

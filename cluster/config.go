@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Config describes a node and how it finds the others. Zero values select the defaults. Name and
-// Address are required.
+// Config describes a node and how it finds the others. Name, Address, RejoinInterval, Expect, and
+// Logger are required.
 type Config struct {
 	// Name identifies the node in the cluster: 1 to 128 bytes, without spaces.
 	Name string
@@ -64,10 +64,9 @@ type Config struct {
 	Join []string
 	// RejoinInterval is the longest time between two attempts to reach seeds that are not members, and
 	// members that died. A partition heals within this time. Attempts are more frequent after a death
-	// or a failure. At least 1 s. Default: 30 s.
+	// or a failure. At least 1 s.
 	RejoinInterval time.Duration
 	// Expect is the number of members, including this node, from which the cluster counts as formed.
-	// Default: 1.
 	Expect int
 	// ExpectTimeout is when the cluster counts as formed with fewer members. Default: 30 s.
 	ExpectTimeout time.Duration
@@ -80,7 +79,7 @@ type Config struct {
 	// concurrent use. The node's ID and memberlist do not use it. Default: the global source of
 	// math/rand/v2.
 	Random rand.Source
-	// Logger receives changes of members and rejected peers. Default: no logs.
+	// Logger receives changes of members and rejected peers.
 	Logger *slog.Logger
 	// Registerer registers the metrics. Default: nil, no metrics are registered.
 	Registerer prometheus.Registerer
@@ -94,12 +93,7 @@ const (
 func (c Config) withDefaults() (Config, error) {
 	c.Label = cmp.Or(c.Label, defaultLabel)
 	c.Bind = cmp.Or(c.Bind, "127.0.0.1:7946")
-	c.RejoinInterval = cmp.Or(c.RejoinInterval, 30*time.Second)
-	c.Expect = cmp.Or(c.Expect, 1)
 	c.ExpectTimeout = cmp.Or(c.ExpectTimeout, 30*time.Second)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
 	if c.Random == nil {
 		c.Random = globalSource{}
 	}

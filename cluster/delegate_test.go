@@ -129,7 +129,7 @@ func TestInvalidMetadataIsRejected(t *testing.T) {
 
 // These peers cannot be simulated with memberlist, because it would not send such messages.
 func TestInvalidPeersAreRejected(t *testing.T) {
-	c, err := New(Config{Name: "a", Address: "a:1"})
+	c, err := New(complete(Config{Name: "a", Address: "a:1"}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,7 +2,7 @@
 // memberlist and knows nothing about tenants, rings, or RPC. Of a ring, it carries only the
 // algorithm.
 //
-//	c, err := cluster.New(cluster.Config{Name: "a", Address: "10.0.0.1:7070", Join: seeds})
+//	c, err := cluster.New(cluster.Config{Name: "a", Address: "10.0.0.1:7070", Join: seeds, …})
 //	go c.Run(ctx)
 //	for range c.Changes() {
 //		rebuild(c.Members())

@@ -77,6 +77,14 @@ func start(t *testing.T, net *clustertest.Network, i int, cfg Config) *node {
 	return startOn(t, endpoint, i, cfg)
 }
 
+// complete fills in the required fields that a test leaves out, as a node without a file has them.
+func complete(cfg Config) Config {
+	cfg.RejoinInterval = cmp.Or(cfg.RejoinInterval, 30*time.Second)
+	cfg.Expect = cmp.Or(cfg.Expect, 1)
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	return cfg
+}
+
 // setVersion changes the metadata to one that differs for each number.
 func (n *node) setVersion(v uint64) { n.setMeta(func(m *Meta) { m.Version = fmt.Sprint(v) }) }
 
@@ -93,7 +101,8 @@ func startOn(t *testing.T, endpoint *clustertest.Transport, i int, cfg Config) *
 		cfg.Join = []string{address(1)}
 	}
 	var err error
-	if n.Cluster, err = New(cfg); err != nil {
+	n.Cluster, err = New(complete(cfg))
+	if err != nil {
 		t.Fatal(err)
 	}
 	n.run(t)

@@ -62,7 +62,7 @@ func TestKeysCanBeRotated(t *testing.T) {
 func TestSetKeys(t *testing.T) {
 	a, b, c := testKey(1), testKey(2), testKey(3)
 	list := func(keys ...[]byte) [][]byte { return keys }
-	n, err := New(Config{Name: "a", Address: "a:1", Keys: list(a)})
+	n, err := New(complete(Config{Name: "a", Address: "a:1", Keys: list(a)}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestSetKeys(t *testing.T) {
 	if diff := cmp.Diff(list(a, b), n.keyring.GetKeys()); diff != "" {
 		t.Errorf("an error changed the keys (-want +got):\n%s", diff)
 	}
-	open, err := New(Config{Name: "a", Address: "a:1"})
+	open, err := New(complete(Config{Name: "a", Address: "a:1"}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -72,7 +72,8 @@ func listen(t *testing.T, name string, cfg Config) *node {
 	cfg.Name, cfg.Address, cfg.Logger = name, name+":7070", slog.New(slog.NewTextHandler(n.logs, nil))
 	cfg.Bind = cmp.Or(cfg.Bind, "127.0.0.1:0")
 	var err error
-	if n.Cluster, err = New(cfg); err != nil {
+	n.Cluster, err = New(complete(cfg))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := n.Listen(); err != nil {
@@ -158,7 +159,7 @@ func TestPortInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
-	c, err := New(Config{Name: "a", Address: "a:1", Bind: l.Addr().String()})
+	c, err := New(complete(Config{Name: "a", Address: "a:1", Bind: l.Addr().String()}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -204,9 +205,9 @@ func TestAdvertise(t *testing.T) {
 		{"127.0.0.1:0", "invalid", "error"},
 	}
 	for _, tt := range tests {
-		c, err := New(Config{
+		c, err := New(complete(Config{
 			Name: "a", Address: "a:1", Bind: tt.bind, Advertise: tt.advertise, Resolve: resolve,
-		})
+		}))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -290,7 +290,7 @@ func TestOutboxBatches(t *testing.T) {
 
 func TestManyTenantsAreAnnouncedTogether(t *testing.T) {
 	const tenants = 1500
-	runCluster(t, 2, Config{ActivationsPerSecond: 1_000_000}, func(c *testCluster) {
+	runCluster(t, 2, Config{Limits: Limits{ActivationsPerSecond: 1_000_000}}, func(c *testCluster) {
 		c.wait(time.Second)
 		for _, tenant := range tenantNames(tenants) {
 			c.nodes[0].node.tenantForRead(tenant)

@@ -11,6 +11,7 @@ import (
 	"github.com/puzpuzpuz/xsync/v4"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/subscriber"
@@ -41,11 +42,13 @@ func newFullNode(b *testing.B) *Node {
 		Name: "cost", Class: cache.Critical, TTL: time.Hour, NegativeTTL: time.Minute,
 		MaxStale: time.Minute,
 	}
-	c := cache.New(cache.Config{
+	c := cachetest.New(cache.Config{
 		Kinds: []*cache.Kind{k}, Origin: origintest.New(&fakeOrigin{}, origin.Config{}),
 		ProofTTL: time.Hour, NodeBytes: 8 << 30,
 	})
-	n := New(Config{Kinds: []*cache.Kind{k}, Cache: c, ActivationsPerSecond: benchTenants})
+	n := NewWithDefaults(Config{
+		Kinds: []*cache.Kind{k}, Cache: c, Limits: Limits{ActivationsPerSecond: benchTenants},
+	})
 	n.SetBus(silentBus{})
 	n.Proof(0, time.Now())
 	value := make([]byte, 64)

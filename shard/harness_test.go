@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/cache/wakeup"
@@ -52,18 +53,28 @@ func newFixture(t *testing.T, cfg Config, configure ...func(*cache.Config)) *fix
 	for _, change := range configure {
 		change(&c)
 	}
-	cfg.Cache = cache.New(c)
-	f.node = New(cfg)
+	cfg.Cache = cachetest.New(c)
+	f.node = NewWithDefaults(cfg)
 	f.bus.node = f.node
 	f.node.SetBus(f.bus)
 	return f
 }
 
+// NewWithDefaults is shardtest.New. TestMain sets it.
+var NewWithDefaults func(Config) *Node
+
+func limitsOf(tenants, activationsPerSecond, resyncPerSecond int) Limits {
+	return Limits{
+		ActiveTenants: tenants, ActivationsPerSecond: activationsPerSecond,
+		ResyncPerSecond: resyncPerSecond, TenantWatches: 10_000,
+	}
+}
+
 // withoutLag turns second reads and disputes off, as "origin.max_lag: 0s" does.
 func withoutLag(c *cache.Config) { c.MaxLag = 0 }
 
-// withSlowLists lets the lists of the origin take hours, as a high origin.timeout does. Its limit of
-// reads in flight is above the number of workers.
+// withSlowLists lets the lists of the origin take hours, as a high origin.timeout does. Its limit
+// of reads in flight is above the number of workers.
 func withSlowLists(c *cache.Config) {
 	c.Origin = origintest.New(c.Origin.(reader).source, origin.Config{
 		Timeout: 2 * time.Hour, ListTimeout: 2 * time.Hour, Concurrency: 1000,

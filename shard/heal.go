@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // Invalidation names entries that another node must read again.
@@ -79,10 +81,7 @@ func (h *healer) enqueue(next *heal) {
 		h.pending[next.to.ID] = append(all, next)
 	}
 	h.mu.Unlock()
-	select {
-	case h.added <- struct{}{}:
-	default:
-	}
+	wakeup.Poke(h.added)
 }
 
 func (h *healer) run(ctx context.Context) {

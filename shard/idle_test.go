@@ -147,7 +147,7 @@ func (f *fixture) wantHeld(tenants ...string) {
 func TestIdleTenantsYieldToNewOnes(t *testing.T) {
 	var refused []string
 	cfg := Config{
-		ActiveTenants: 40, Preload: []string{"preloaded"},
+		Limits: Limits{ActiveTenants: 40}, Preload: []string{"preloaded"},
 		ActivationRefused: func(tenant string) { refused = append(refused, tenant) },
 	}
 	testNode(t, cfg, func(f *fixture) {
@@ -207,7 +207,7 @@ func TestIdleTenantsYieldTheirMemory(t *testing.T) {
 func TestIdleTenantsYieldToALowerLimit(t *testing.T) {
 	for name, lower := range map[string]func(*Node){
 		"memory":  func(n *Node) { n.cache.SetNodeBytes(n.cache.Bytes() / 2) },
-		"tenants": func(n *Node) { n.SetLimits(4, 1000, 500) },
+		"tenants": func(n *Node) { n.SetLimits(limitsOf(4, 1000, 500)) },
 		"a pause": func(n *Node) { n.PauseActivations(true) },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -225,7 +225,7 @@ func TestFloodOfRefusedEventsCostsOneLoadPerSecond(t *testing.T) {
 }
 
 func TestResyncPerSecond(t *testing.T) {
-	testNode(t, Config{ResyncPerSecond: 2}, func(f *fixture) {
+	testNode(t, Config{Limits: Limits{ResyncPerSecond: 2}}, func(f *fixture) {
 		const tenants = 10
 		for i := range tenants {
 			f.readLists(fmt.Sprint("t", i))
@@ -245,7 +245,7 @@ func TestResyncPerSecond(t *testing.T) {
 			f.Errorf("%d more lists", n)
 		}
 		f.want("t9", "role", "none", "absent fresh memory")
-		f.node.SetLimits(tenants, tenants, 20)
+		f.node.SetLimits(limitsOf(tenants, tenants, 20))
 		f.bus.reconnect()
 		f.wait(2 * time.Second)
 		if n := len(f.origin.takeLists()); n != 2*tenants {
@@ -257,7 +257,7 @@ func TestResyncPerSecond(t *testing.T) {
 // Lists that wait at a low limit must not hold turns far ahead, which would delay a higher one.
 func TestHigherResyncLimitAppliesToWaitingLists(t *testing.T) {
 	const tenants = 4 * leadingWorkers
-	testNode(t, Config{ResyncPerSecond: 1}, func(f *fixture) {
+	testNode(t, Config{Limits: Limits{ResyncPerSecond: 1}}, func(f *fixture) {
 		for i := range tenants {
 			f.readLists(fmt.Sprint("t", i))
 		}
@@ -265,7 +265,7 @@ func TestHigherResyncLimitAppliesToWaitingLists(t *testing.T) {
 		f.origin.takeLists()
 		f.bus.reconnect()
 		f.wait(5 * time.Second)
-		f.node.SetLimits(tenants, tenants, 500)
+		f.node.SetLimits(limitsOf(tenants, tenants, 500))
 		f.wait(2 * time.Second)
 		if n := len(f.origin.takeLists()); n != 2*tenants {
 			f.Errorf("%d lists, want %d", n, 2*tenants)
@@ -277,7 +277,7 @@ func TestHigherResyncLimitAppliesToWaitingLists(t *testing.T) {
 // the limit.
 func TestMostReadTenantsAreRefreshedFirst(t *testing.T) {
 	const perSecond, tenants = 100, 4 * leadingWorkers
-	testNode(t, Config{ResyncPerSecond: perSecond}, func(f *fixture) {
+	testNode(t, Config{Limits: Limits{ResyncPerSecond: perSecond}}, func(f *fixture) {
 		for i := range tenants { // each tenant has two more reads than the one before
 			f.readLists(fmt.Sprint("t", i))
 			for range 2 * (i + 1) {
@@ -318,7 +318,7 @@ func TestMostReadTenantsAreRefreshedFirst(t *testing.T) {
 // After the lists, the node revalidates the unlisted entries that have had more than one
 // read.
 func TestUnlistedEntriesAreRevalidatedAfterLists(t *testing.T) {
-	testNode(t, Config{ResyncPerSecond: 100}, func(f *fixture) {
+	testNode(t, Config{Limits: Limits{ResyncPerSecond: 100}}, func(f *fixture) {
 		f.readLists("acme")
 		for i := range 100 {
 			f.read("acme", "user", fmt.Sprint("hot", i))

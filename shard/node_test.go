@@ -118,7 +118,7 @@ func TestIdleTenantsAreDeactivated(t *testing.T) {
 }
 
 func TestActiveTenantsLimit(t *testing.T) {
-	testNode(t, Config{ActiveTenants: 2, IdleTimeout: time.Minute}, func(f *fixture) {
+	testNode(t, Config{Limits: Limits{ActiveTenants: 2}, IdleTimeout: time.Minute}, func(f *fixture) {
 		for _, name := range []string{"a", "b", "c", "c"} {
 			f.want(name, "cost", "a", "1 fresh origin")
 		}
@@ -136,7 +136,7 @@ func TestActiveTenantsLimit(t *testing.T) {
 }
 
 func TestActivationsPerSecond(t *testing.T) {
-	testNode(t, Config{ActivationsPerSecond: 5}, func(f *fixture) {
+	testNode(t, Config{Limits: Limits{ActivationsPerSecond: 5}}, func(f *fixture) {
 		for i := range 20 {
 			f.want(fmt.Sprint("t", i), "cost", "a", "1 fresh origin")
 		}
@@ -154,7 +154,8 @@ func TestActivationsPerSecond(t *testing.T) {
 }
 
 func TestSetLimits(t *testing.T) {
-	testNode(t, Config{ActiveTenants: 10, ActivationsPerSecond: 5, IdleTimeout: time.Minute},
+	limits := Limits{ActiveTenants: 10, ActivationsPerSecond: 5}
+	testNode(t, Config{Limits: limits, IdleTimeout: time.Minute},
 		func(f *fixture) {
 			step := func(want int) {
 				f.Helper()
@@ -167,11 +168,11 @@ func TestSetLimits(t *testing.T) {
 				}
 			}
 			step(5)
-			f.node.SetLimits(12, 3, 500)
+			f.node.SetLimits(limitsOf(12, 3, 500))
 			step(8)
-			f.node.SetLimits(12, 100, 500)
+			f.node.SetLimits(limitsOf(12, 100, 500))
 			step(12)
-			f.node.SetLimits(2, 100, 500)
+			f.node.SetLimits(limitsOf(2, 100, 500))
 			step(12) // until they are idle
 			f.wait(2 * time.Minute)
 			step(2)
@@ -181,7 +182,8 @@ func TestSetLimits(t *testing.T) {
 // Neither the limits nor the idle timeout apply to preloaded tenants.
 func TestPreload(t *testing.T) {
 	cfg := Config{
-		Preload: []string{"a", "b"}, ActiveTenants: 1, ActivationsPerSecond: 1, IdleTimeout: time.Minute,
+		Preload: []string{"a", "b"}, IdleTimeout: time.Minute,
+		Limits: Limits{ActiveTenants: 1, ActivationsPerSecond: 1},
 	}
 	testNode(t, cfg, func(f *fixture) {
 		f.wait(30 * time.Minute)
@@ -265,7 +267,7 @@ func TestStateNames(t *testing.T) {
 }
 
 func TestCanceledRead(t *testing.T) {
-	testNode(t, Config{ActiveTenants: 1}, func(f *fixture) {
+	testNode(t, Config{Limits: Limits{ActiveTenants: 1}}, func(f *fixture) {
 		ctx, cancel := context.WithCancel(f.Context())
 		cancel()
 		_, err := f.node.Read(ctx, "acme", "cost", "a", cache.ReadOptions{})

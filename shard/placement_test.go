@@ -106,7 +106,7 @@ func TestTenantsOfOthersAreNotActivated(t *testing.T) {
 // After concurrent reads, deletions, and ring changes, each node holds and follows the
 // tenants that it owns, and no others.
 func TestActivationsDuringRingChanges(t *testing.T) {
-	cfg := Config{ActivationsPerSecond: 1_000_000, IdleTimeout: time.Hour}
+	cfg := Config{Limits: Limits{ActivationsPerSecond: 1_000_000}, IdleTimeout: time.Hour}
 	runCluster(t, 4, cfg, func(c *testCluster) {
 		tenants := tenantNames(100)
 		randomNode := func() *clusterNode { return c.nodes[rand.IntN(len(c.nodes))] }

@@ -10,7 +10,7 @@ import (
 
 func TestFirstListsAreReadOnceMoreAtResyncRate(t *testing.T) {
 	const tenants, lists, rate = 10, 20, 4
-	testNode(t, Config{ResyncPerSecond: rate}, func(f *fixture) {
+	testNode(t, Config{Limits: Limits{ResyncPerSecond: rate}}, func(f *fixture) {
 		activate := func() {
 			for i := range tenants {
 				f.readLists(fmt.Sprint("t", i))

@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/shard/ring"
 )
 
@@ -52,9 +53,9 @@ func newSimulation(t *testing.T, nodes, tenants int) *simulation {
 		t.Fatal(err)
 	}
 	s := &simulation{rings: rings, tenants: tenantNames(tenants), isMember: make([]bool, nodes)}
-	entries := cache.New(cache.Config{})
+	entries := cachetest.New(cache.Config{})
 	for i := range nodes {
-		n := &simulatedNode{Node: New(Config{Cache: entries}), members: newFakeMembers()}
+		n := &simulatedNode{Node: NewWithDefaults(Config{Cache: entries}), members: newFakeMembers()}
 		n.JoinCluster(Cluster{Self: nodeName(i), Members: n.members, Rings: s.rings})
 		s.nodes = append(s.nodes, n)
 	}

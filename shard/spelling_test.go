@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -50,7 +51,7 @@ func TestOtherForms(t *testing.T) {
 	const uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
 	const ulid = "01ARZ3NDEKTSV4RRFFQ69G5FAV"
 	bare := strings.ReplaceAll(uuid, "-", "")
-	exact := New(Config{Cache: cache.New(cache.Config{})})
+	exact := NewWithDefaults(Config{Cache: cachetest.New(cache.Config{})})
 	for name, want := range map[string][]string{
 		"acme": nil, "7": nil, uuid: nil, "7" + uuid[1:]: nil,
 		"ACME": {"acme"}, "007": {"7"}, "7.0": {"7"}, "07-Acme": {"07-acme", "7"},
@@ -62,7 +63,7 @@ func TestOtherForms(t *testing.T) {
 			t.Errorf("%s: got %v, want %v", name, got, want)
 		}
 	}
-	upper := New(Config{Cache: cache.New(cache.Config{}), FoldTenant: strings.ToUpper})
+	upper := NewWithDefaults(Config{Cache: cachetest.New(cache.Config{}), FoldTenant: strings.ToUpper})
 	if got := upper.otherForms("ACME"); got != nil {
 		t.Errorf("with tenants.case upper, ACME follows %v", got)
 	}
@@ -173,7 +174,7 @@ func (b *twoConns) Fence(_ context.Context, conn int) error {
 func TestSpellingRestsOnEachOfItsConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bus := new(twoConns)
-		n := New(Config{Cache: cache.New(cache.Config{})})
+		n := NewWithDefaults(Config{Cache: cachetest.New(cache.Config{})})
 		n.SetBus(bus)
 		spelled := n.activate("ACME")
 		wantProof := func(when string, want bool) {

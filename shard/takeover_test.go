@@ -127,7 +127,7 @@ func TestOffersDoNotRetryOrigin(t *testing.T) {
 
 // After a reconnect, a node refreshes its tenants from their other owners.
 func TestReconnectReadsNothingFromOrigin(t *testing.T) {
-	runCluster(t, 3, Config{ResyncPerSecond: 100_000}, func(c *testCluster) {
+	runCluster(t, 3, Config{Limits: Limits{ResyncPerSecond: 100_000}}, func(c *testCluster) {
 		c.wait(time.Second)
 		tenants := tenantNames(50)
 		c.load(tenants, c.nodes...)

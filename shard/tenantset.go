@@ -47,13 +47,11 @@ type tenantSet struct {
 func newTenantSet(cfg *Config, p *placement, m *metrics) *tenantSet {
 	s := &tenantSet{
 		byName: xsync.NewMap[string, *tenant](), placement: p, cache: cfg.Cache,
-		preload: make(map[string]bool), activations: newLimiter(cfg.ActivationsPerSecond),
+		preload: make(map[string]bool), activations: newLimiter(cfg.Limits.ActivationsPerSecond),
 		idleTimeout: cfg.IdleTimeout, metrics: m, refused: cfg.ActivationRefused,
 		fold: cfg.FoldTenant, sorted: newSortedTenants(),
 	}
 	s.channels.byName = make(map[string]*followedName)
-	s.maxActive.Store(int64(cfg.ActiveTenants))
-	s.maxWatches.Store(int64(cfg.TenantWatches))
 	for _, name := range cfg.Preload {
 		s.preload[name] = true
 	}

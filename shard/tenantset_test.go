@@ -103,8 +103,9 @@ func (*fastBus) Status() []subscriber.ConnStatus  { return make([]subscriber.Con
 
 func TestConfirmationDuringActivation(t *testing.T) {
 	f := newFixture(t, Config{})
-	b := &fastBus{node: New(Config{
-		Kinds: f.node.kinds.Load().listed, Cache: f.node.cache, ActivationsPerSecond: 10_000,
+	b := &fastBus{node: NewWithDefaults(Config{
+		Kinds: f.node.kinds.Load().listed, Cache: f.node.cache,
+		Limits: Limits{ActivationsPerSecond: 10_000},
 	})}
 	b.node.SetBus(b)
 	for i := range 1000 {
@@ -190,7 +191,7 @@ func TestActivationsLeaveNothingBehind(t *testing.T) {
 	}
 	const batches = 50
 	batch := activations / batches
-	cfg := Config{IdleTimeout: 5 * time.Second, ActivationsPerSecond: 1_000_000}
+	cfg := Config{IdleTimeout: 5 * time.Second, Limits: Limits{ActivationsPerSecond: 1_000_000}}
 	testNode(t, cfg, func(f *fixture) {
 		activate := func(first int) {
 			sideBySide(batch, func(i int) {

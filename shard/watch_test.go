@@ -210,7 +210,7 @@ func TestWatchAtStartingNode(t *testing.T) {
 }
 
 func TestWatchErrors(t *testing.T) {
-	testNode(t, Config{TenantWatches: 1}, func(f *fixture) {
+	testNode(t, Config{Limits: Limits{TenantWatches: 1}}, func(f *fixture) {
 		w := f.watch("t", nil)
 		if _, err := f.node.newWatcher("t", WatchOptions{}); !errors.Is(err, ErrWatchLimit) {
 			f.Errorf("got %v, want the limit", err)

@@ -19,6 +19,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 )
 
 // service is an origin whose tenants all have the same roles, and credits under the same keys.
@@ -111,7 +112,7 @@ func withCache(t *testing.T, s *service, test func(c *cached)) {
 		for _, k := range []*cache.Kind{c.role, c.credits} {
 			k.NegativeTTL, k.MaxStale, k.ConfirmAfter = 30*time.Second, 5*time.Minute, time.Second
 		}
-		c.cache = cache.New(cache.Config{
+		c.cache = cachetest.New(cache.Config{
 			Kinds: []*cache.Kind{c.role, c.credits}, Origin: r, MaxOutage: time.Hour,
 			MaxLag:   10 * time.Second,
 			ProofTTL: 24 * time.Hour, Logger: slog.New(slog.NewTextHandler(s, nil)),

@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/cache/faults"
 	"github.com/tenantry/tenantry/cache/internal/demand"
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 )
 
 // batchedDatabase has each item. Some tenants behave as their names say.
@@ -45,6 +47,7 @@ func withBatches(t *testing.T, test func(*batchedDatabase)) {
 			return cfg.Connections
 		}
 		var err error
+		cfg = origintest.WithDefaults(cfg)
 		d.reader, err = origin.New(cfg, kinds, slog.New(slog.DiscardHandler), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -247,7 +250,9 @@ func TestUnansweredReadsHoldBackOthers(t *testing.T) {
 
 func TestRoundCostsOneStatement(t *testing.T) {
 	withBatches(t, func(d *batchedDatabase) {
-		c := cache.New(cache.Config{Kinds: []*cache.Kind{d.kind}, Origin: d.reader, MaxLag: time.Second})
+		c := cachetest.New(cache.Config{
+			Kinds: []*cache.Kind{d.kind}, Origin: d.reader, MaxLag: time.Second,
+		})
 		go func() { _ = c.Run(d.Context()) }()
 		bus := c.NewBusState()
 		prove := func(seconds int) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 )
 
 func TestAgeOfEachStatus(t *testing.T) {
@@ -79,7 +80,9 @@ func TestListGainsPageWhileEventIsLost(t *testing.T) {
 			writeJSON(w, `[{"id":"a"},{"id":"b"}]`)
 		})
 		k := &cache.Kind{Name: "role", Listed: true, Snapshot: true, TTL: time.Hour}
-		c := cache.New(cache.Config{Kinds: []*cache.Kind{k}, Origin: r, Bound: 1, ProofTTL: time.Hour})
+		c := cachetest.New(cache.Config{
+			Kinds: []*cache.Kind{k}, Origin: r, Bound: 1, ProofTTL: time.Hour,
+		})
 		bus := c.NewBusState()
 		bus.Prove(time.Now())
 		tenant := c.NewTenant("t", bus)

@@ -204,7 +204,7 @@ func TestConnectionsStayWhileAShortNameFails(t *testing.T) {
 		}))
 		defer service.Close()
 		cfg := Config{URL: strings.Replace(service.URL, "127.0.0.1", "service", 1), Timeout: time.Minute}
-		c := newConnections(cfg.withDefaults())
+		c := newConnections(NodeDefaults(cfg).withDefaults())
 		defer c.close()
 		read := func() {
 			t.Helper()

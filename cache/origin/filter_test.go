@@ -27,7 +27,7 @@ func serveKind(t *testing.T, k Kind, h http.HandlerFunc) (*Reader, *[]string) {
 	}))
 	t.Cleanup(server.Close)
 	k.Name, k.Document = role.Name, testMapping{}
-	r, err := New(Config{URL: server.URL, Timeout: patientTimeout}, []Kind{k},
+	r, err := New(NodeDefaults(Config{URL: server.URL, Timeout: patientTimeout}), []Kind{k},
 		slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		t.Fatal(err)

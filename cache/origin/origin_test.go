@@ -21,13 +21,13 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"go.uber.org/goleak"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin/internal/guard"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// NodeDefaults is origintest.WithDefaults. TestMain sets it.
+var NodeDefaults func(Config) Config
 
 const (
 	reasonConnect     = guard.ReasonConnect
@@ -79,7 +79,7 @@ func newReader(t *testing.T, cfg Config) *Reader {
 
 func newLoggingReader(t *testing.T, cfg Config, logger *slog.Logger) *Reader {
 	t.Helper()
-	r, err := New(cfg, []Kind{
+	r, err := New(NodeDefaults(cfg), []Kind{
 		{Name: "role", ItemPath: "/api/tenants/{tenant}/roles/{key}",
 			ListPath: "/api/tenants/{tenant}/roles", Document: testMapping{}},
 		{Name: "credits", ItemPath: "/api/tenants/{tenant}/users/{key}/credits?full=1",

@@ -317,7 +317,7 @@ func TestMetrics(t *testing.T) {
 		func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, `{"id":"x"}`) }))
 	defer server.Close()
 	kinds := []Kind{{Name: "role", ItemPath: "/{key}", Document: testMapping{}}}
-	r, err := New(Config{URL: server.URL}, kinds, slog.New(slog.DiscardHandler), reg)
+	r, err := New(NodeDefaults(Config{URL: server.URL}), kinds, slog.New(slog.DiscardHandler), reg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -350,13 +350,14 @@ func TestMetrics(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if _, err := New(Config{URL: server.URL}, nil, slog.New(slog.DiscardHandler), reg); err == nil {
+	cfg := NodeDefaults(Config{URL: server.URL})
+	if _, err := New(cfg, nil, slog.New(slog.DiscardHandler), reg); err == nil {
 		t.Error("a second reader with the same registry was accepted")
 	}
 }
 
 func TestConfigErrors(t *testing.T) {
-	_, err := New(Config{URL: "ftp://x", Timeout: -1, Concurrency: -1},
+	_, err := New(NodeDefaults(Config{URL: "ftp://x", Timeout: -1, Concurrency: -1}),
 		[]Kind{
 			{Name: "a", ItemPath: "/x", Document: testMapping{}},
 			{Name: "b", ItemPath: "/x/{key}/{key}", ListPath: "/x/{key}", Document: testMapping{}},
@@ -379,7 +380,7 @@ func TestConfigErrors(t *testing.T) {
 	for _, url := range []string{
 		"", "http://", "http://user:pass@host", "http://h?x", "http://h#x", "://pass",
 	} {
-		_, err := New(Config{URL: url}, nil, slog.New(slog.DiscardHandler), nil)
+		_, err := New(NodeDefaults(Config{URL: url}), nil, slog.New(slog.DiscardHandler), nil)
 		if err == nil || strings.Contains(err.Error(), "pass") {
 			t.Errorf("%q: %v", url, err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 )
 
 type wholeDocument struct{}
@@ -36,10 +37,10 @@ func (answerAll) RoundTrip(*http.Request) (*http.Response, error) {
 // mixedReader has the kind "sql" in a database, and the kind "http" at a service that works.
 func mixedReader(t *testing.T, rows origin.Rows) *origin.Reader {
 	t.Helper()
-	r, err := origin.New(origin.Config{
+	r, err := origin.New(origintest.WithDefaults(origin.Config{
 		URL: "http://127.0.0.1", Connections: 4,
 		Wrap: func(http.RoundTripper) http.RoundTripper { return answerAll{} },
-	}, []origin.Kind{
+	}), []origin.Kind{
 		{Name: "sql", Rows: rows, Document: wholeDocument{}},
 		{Name: "http", ItemPath: "/{tenant}/{key}", Document: wholeDocument{}},
 	}, slog.New(slog.DiscardHandler), nil)

@@ -100,7 +100,7 @@ type table struct {
 }
 
 // errOrigin fails a read of the origin without a retry.
-const errOrigin = origintest.Status(http.StatusBadRequest)
+const errOrigin = origintest.StatusError(http.StatusBadRequest)
 
 type result struct {
 	answer cache.Answer

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/shard"
+	"github.com/tenantry/tenantry/shard/shardtest"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -86,8 +88,12 @@ func StartNode() (n *Node, stop func()) {
 	n.view.Owns = func(string) bool { return true }
 	kinds := Kinds()
 	reader := origintest.New(&n.table, origin.Config{})
-	n.cache = cache.New(cache.Config{Kinds: kinds, Origin: reader, Bound: Bound, ProofTTL: ProofTTL})
-	n.Node = shard.New(shard.Config{Kinds: kinds, Cache: n.cache, ActivationsPerSecond: 1 << 20})
+	n.cache = cachetest.New(cache.Config{
+		Kinds: kinds, Origin: reader, Bound: Bound, ProofTTL: ProofTTL,
+	})
+	n.Node = shardtest.New(shard.Config{
+		Kinds: kinds, Cache: n.cache, Limits: shard.Limits{ActivationsPerSecond: 1 << 20},
+	})
 	n.Auditor = shard.NewAuditor(n.Node, shard.AuditConfig{HasRoom: reader.HasRoom})
 	n.bus = newBus(n.Node, n.cache)
 	n.SetBus(n.bus)

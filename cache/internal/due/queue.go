@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache/internal/clock"
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // Queue holds the planned reads of a node.
@@ -170,17 +171,10 @@ func (q *Queue) release(l *line) {
 	q.held[l.class]--
 	l.isBusy = false
 	q.update(l)
-	q.poke()
+	wakeup.Poke(q.wake)
 }
 
 // The callers of the methods below hold mu.
-
-func (q *Queue) poke() {
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
 
 // set puts a read in the place of p, which may be nil.
 func (q *Queue) set(p *planned, r *Read) {
@@ -197,7 +191,7 @@ func (q *Queue) set(p *planned, r *Read) {
 	}
 	// The timer of Run stands still while the machine sleeps, so it may be long overdue.
 	if p.index == 0 || q.future[0].At <= q.clock.Now() {
-		q.poke()
+		wakeup.Poke(q.wake)
 	}
 }
 

@@ -5,6 +5,7 @@ package origintest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -20,14 +21,15 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/faults"
 	"github.com/tenantry/tenantry/cache/origin"
 )
 
 // Source is the service behind a reader. Its values need not be JSON, but its ETags need quotes.
 //
-// [cache.ErrAbsent] becomes the status 404, and [cache.ErrNotModified] becomes 304. A [Status] is
-// sent as it is. A [*cache.FaultError] is what the reader finds in the body of a response. Any other
-// error is a failure to connect.
+// [cache.ErrAbsent] becomes the status 404, [cache.ErrNotModified] becomes 304, and a [StatusError]
+// its own status. A [*cache.FaultError] is what the reader finds in the body of a response. Any
+// other error is a failure to connect.
 type Source interface {
 	// Item returns an item.
 	Item(ctx context.Context, tenant string, kind *cache.Kind,
@@ -38,10 +40,10 @@ type Source interface {
 		after, etag string) ([]cache.Document, cache.ListResult, error)
 }
 
-// Status is the error with which a [Source] sends an HTTP status.
-type Status int
+// StatusError is the error with which a [Source] sends an HTTP status.
+type StatusError int
 
-func (s Status) Error() string { return fmt.Sprint("status ", int(s)) }
+func (s StatusError) Error() string { return fmt.Sprint("status ", int(s)) }
 
 // Reader is an [origin.Reader] that learns each kind at its first read.
 type Reader struct {
@@ -52,11 +54,35 @@ type Reader struct {
 	kinds []origin.Kind
 }
 
-// New returns a reader of a source. It sets URL and Wrap of cfg, and panics if the rest is invalid.
+// WithDefaults gives each required field that is zero, except for URL, the value of a node without
+// a configuration file. So does Retries, for which a negative value means none.
+func WithDefaults(cfg origin.Config) origin.Config {
+	cfg.Timeout = cmp.Or(cfg.Timeout, 2*time.Second)
+	cfg.MaxBytes = cmp.Or(cfg.MaxBytes, 8<<20)
+	cfg.Retries = max(cmp.Or(cfg.Retries, 2), 0)
+	cfg.Concurrency = cmp.Or(cfg.Concurrency, 64)
+	cfg.Faults = cmp.Or(cfg.Faults, faults.New())
+	if cfg.TenantConcurrency == nil {
+		cfg.TenantConcurrency = func(string) int { return 0 }
+	}
+	if cfg.AheadBytes == nil {
+		cfg.AheadBytes = func() int64 { return 64 << 20 }
+	}
+	if cfg.CutOff == nil {
+		cfg.CutOff = func(string) {}
+	}
+	if cfg.TenantRefused == nil {
+		cfg.TenantRefused = func(string) {}
+	}
+	return cfg
+}
+
+// New returns a reader of a source. It sets URL and Wrap of cfg, and applies [WithDefaults]. It
+// panics if the result is invalid.
 func New(source Source, cfg origin.Config) *Reader {
 	cfg.URL = "http://origin.invalid"
 	cfg.Wrap = func(http.RoundTripper) http.RoundTripper { return server{source} }
-	r, err := origin.New(cfg, nil, slog.New(slog.DiscardHandler), nil)
+	r, err := origin.New(WithDefaults(cfg), nil, slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		panic(err)
 	}
@@ -152,7 +178,7 @@ func newHeader(etag string, age time.Duration) http.Header {
 // respond turns the result of a source into a response. If that comes too late, the reader learns
 // only that it had a connection.
 func respond(ctx context.Context, h http.Header, body any, err error) (*http.Response, error) {
-	status := Status(http.StatusOK)
+	status := StatusError(http.StatusOK)
 	var fault *cache.FaultError
 	switch {
 	case ctx.Err() != nil:
@@ -174,7 +200,7 @@ func respond(ctx context.Context, h http.Header, body any, err error) (*http.Res
 	return newResponse(status, h, bytes.NewReader(text)), nil
 }
 
-func newResponse(status Status, h http.Header, body io.Reader) *http.Response {
+func newResponse(status StatusError, h http.Header, body io.Reader) *http.Response {
 	return &http.Response{
 		StatusCode: int(status), Header: h, Body: io.NopCloser(body), ContentLength: -1,
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/maypok86/otter/v2"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/cmd/internal/nodetest"
@@ -209,7 +210,9 @@ func loadAll(b *testing.B) func() any {
 		Name: "credit-config", TTL: time.Hour, NegativeTTL: time.Minute, MaxStale: time.Minute,
 		Listed: true,
 	}
-	c := cache.New(cache.Config{Kinds: []*cache.Kind{kind}, Origin: documents(heapEntries).reader()})
+	c := cachetest.New(cache.Config{
+		Kinds: []*cache.Kind{kind}, Origin: documents(heapEntries).reader(),
+	})
 	link, tenants := c.NewBusState(), make([]*cache.Tenant, heapTenants())
 	link.Prove(time.Now())
 	for t := range tenants {

@@ -15,10 +15,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 	"github.com/tenantry/tenantry/cmd/internal/testsize"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/shard"
+	"github.com/tenantry/tenantry/shard/shardtest"
 	"github.com/tenantry/tenantry/subscriber"
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
@@ -206,8 +208,10 @@ func startOwner(b *testing.B, r *pacedBus, to *arrivals) *shard.Node {
 	if err != nil {
 		b.Fatal(err)
 	}
-	c := cache.New(cache.Config{Kinds: set.Cache(), Origin: documents(1).reader()})
-	n := shard.New(shard.Config{Kinds: set.Cache(), Cache: c, ActivationsPerSecond: pacedTenants()})
+	c := cachetest.New(cache.Config{Kinds: set.Cache(), Origin: documents(1).reader()})
+	n := shardtest.New(shard.Config{
+		Kinds: set.Cache(), Cache: c, Limits: shard.Limits{ActivationsPerSecond: pacedTenants()},
+	})
 	bus, err := subscriber.New(r.Config, set, owner{n, to},
 		slog.New(slog.DiscardHandler), nil)
 	if err != nil {

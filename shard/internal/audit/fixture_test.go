@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/cache/wakeup"
@@ -61,7 +62,7 @@ func runWith(t *testing.T, perSecond int, prepare, test func(f *fixture)) {
 		}
 		prepare(f)
 		reader := notingReader{origintest.New(f, origin.Config{}), f}
-		c := cache.New(cache.Config{Kinds: kinds, Origin: reader, MaxLag: maxLag})
+		c := cachetest.New(cache.Config{Kinds: kinds, Origin: reader, MaxLag: maxLag})
 		f.Auditor = New(Config{
 			Cache: c, PerSecond: perSecond, MaxLag: maxLag, Logger: slog.New(slog.NewTextHandler(f, nil)),
 			HasRoom: func(string, *cache.Kind) bool { return !f.busy.Load() },

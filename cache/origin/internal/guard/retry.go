@@ -27,7 +27,7 @@ var errRetry = errors.New("retry")
 
 func newRetries(n int) failsafe.Executor[any] {
 	return failsafe.With(retrypolicy.NewBuilder[any]().HandleErrors(errRetry).
-		WithMaxRetries(max(n, 0)).
+		WithMaxRetries(n).
 		WithBackoff(minBackoff, maxBackoff).WithJitterFactor(0.5).Build())
 }
 

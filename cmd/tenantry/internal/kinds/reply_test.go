@@ -14,6 +14,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 )
 
@@ -37,7 +38,8 @@ func newService(t *testing.T, set *kinds.Set, h http.HandlerFunc) *service {
 	t.Helper()
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)
-	reader, err := origin.New(origin.Config{URL: server.URL, Timeout: time.Minute, NoBreakers: true},
+	cfg := origin.Config{URL: server.URL, Timeout: time.Minute, NoBreakers: true}
+	reader, err := origin.New(origintest.WithDefaults(cfg),
 		set.Origin(), slog.New(slog.DiscardHandler), nil)
 	if err != nil {
 		t.Fatal(err)

@@ -150,8 +150,7 @@ func (n *Node) apply(s *settings) {
 	n.memory.limitsChanged()
 	n.cache.SetGrace(s.cfg.Coherence.Grace)
 	n.cache.SetAdaptiveTTL(adaptiveTTL(&s.cfg.Kinds.AdaptiveTTL))
-	n.shard.SetLimits(l.ActiveTenants, l.ActivationsPerSecond, s.cfg.Coherence.ResyncPerSecond)
-	n.shard.SetWatchLimit(l.TenantWatches)
+	n.shard.SetLimits(shardLimits(&s.cfg))
 	select {
 	case n.applied <- struct{}{}:
 	default:

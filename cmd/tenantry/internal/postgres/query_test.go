@@ -14,6 +14,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/cmd/internal/postgrestest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/postgres"
@@ -40,7 +41,7 @@ func newReader(t *testing.T, d *postgres.Database, set *kinds.Set, timeout time.
 	all[0].Rows = d.Rows(set.Kinds()[0])
 	all[0].Batch = d.Batch(set.Kinds()[0])
 	cfg := origin.Config{Connections: 2, Timeout: timeout, MaxBytes: d.MaxBytes}
-	r, err := origin.New(cfg, all, slog.New(slog.DiscardHandler), nil)
+	r, err := origin.New(origintest.WithDefaults(cfg), all, slog.New(slog.DiscardHandler), nil)
 	hosttest.Must(t, err)
 	return reader{r, set.Cache()[0]}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/maypok86/otter/v2"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/cachetest"
 )
 
 // policy is a cache of limited bytes. read returns whether the item was in it, and keeps the item
@@ -44,7 +45,7 @@ type tenantry struct {
 func newTenantry(bytes int) policy {
 	var fixed int64
 	kind := &cache.Kind{Name: "item", Class: cache.Reference, TTL: 1000 * time.Hour}
-	c := cache.New(cache.Config{
+	c := cachetest.New(cache.Config{
 		Kinds: []*cache.Kind{kind}, Origin: source{}, ProofTTL: 1000 * time.Hour,
 		TenantBytes: func(string) int64 { return int64(bytes) + fixed },
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/cli/samplewrapper"
 )
 
@@ -35,7 +36,7 @@ func TestOriginReaderReadsSample(t *testing.T) {
 	server := httptest.NewServer(samplewrapper.New(samplewrapper.Config{Items: 1200}))
 	defer server.Close()
 	const path = "/api/tenants/{tenant}/configs"
-	r, err := origin.New(origin.Config{URL: server.URL},
+	r, err := origin.New(origintest.WithDefaults(origin.Config{URL: server.URL}),
 		[]origin.Kind{{Name: "config", ItemPath: path + "/{key}", ListPath: path, Document: byName{}}},
 		slog.New(slog.DiscardHandler), nil)
 	if err != nil {
