@@ -471,7 +471,7 @@ func TestAdminServesConsole(t *testing.T) {
 		status       int
 	}{
 		{"POST", list, nil, 200},
-		{"POST", "/tenantry.v1.PeerService/Fence", []string{peers.SecretHeader, "between nodes"}, 404},
+		{"POST", "/tenantry.v1.PeerService/Activity", []string{peers.SecretHeader, "between nodes"}, 404},
 		{"POST", list, []string{peers.SecretHeader, "wrong"}, 200}, // the header does not count
 		{"OPTIONS", list,
 			[]string{"Origin", "https://a.example", "Access-Control-Request-Method", "POST"},
