@@ -186,15 +186,18 @@ func TestItemThatChangesAllTheTimeStaysInMemory(t *testing.T) {
 	})
 }
 
+// The due reads of three tenants would fill the guard's queue, which then refuses all others.
 func TestTenantsTakeTurns(t *testing.T) {
 	for _, e := range wrongEvents {
 		withJam(t, func(f *fixture, _ *jammer) {
-			big := f.cache.NewTenant(neighborName, f.bus)
-			big.BeginGeneration()
-			for i := range 4000 {
-				big.Apply(Change{Kind: f.cost, Key: fmt.Sprint(i), Value: []byte("1")})
+			for n := range 3 {
+				big := f.cache.NewTenant(fmt.Sprint(neighborName, n), f.bus)
+				big.BeginGeneration()
+				for i := range 4000 {
+					big.Apply(Change{Kind: f.cost, Key: fmt.Sprint(i), Value: []byte("1")})
+				}
 			}
-			f.pass(5 * time.Second) // its list has failed, and each item takes a second
+			f.pass(5 * time.Second) // their lists have failed, and each item takes a second
 			f.set("k", "granted", e.version)
 			f.pass(e.due + time.Second)
 			f.wantReads(f.cost, "", 1)

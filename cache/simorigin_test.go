@@ -51,7 +51,7 @@ func (o *simOrigin) endTimeouts() {
 
 func (o *simOrigin) Item(ctx context.Context, tenant string, k *Kind,
 	key, etag string) (Document, error) {
-	if tenant == neighborName {
+	if strings.HasPrefix(tenant, neighborName) {
 		wakeup.Sleep(ctx, time.Second)
 		return doc("1", 0), nil
 	}
@@ -69,7 +69,7 @@ func (o *simOrigin) Item(ctx context.Context, tenant string, k *Kind,
 
 func (o *simOrigin) Items(ctx context.Context, tenant string, k *Kind,
 	after, etag string) ([]Document, ListResult, error) {
-	if tenant == neighborName {
+	if strings.HasPrefix(tenant, neighborName) {
 		wakeup.Sleep(ctx, 3*time.Second)
 		return nil, ListResult{}, errOutage
 	}
