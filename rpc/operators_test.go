@@ -259,7 +259,7 @@ func TestListMembersOfCluster(t *testing.T) {
 		all = append(all, rpc.Member{
 			Name: fmt.Sprintf("n%d", i+1), Zone: "z", Version: "v1", Algorithm: "a",
 			Address: "h:1", GossipAddress: "h:2", State: tenantryv1.Member_STATE_READY,
-			InState: time.Minute, Epoch: 9, BusLive: true,
+			InState: time.Minute, BusLive: true,
 		})
 	}
 	all[3].State = tenantryv1.Member_STATE_DEAD
@@ -279,7 +279,7 @@ func TestListMembersOfCluster(t *testing.T) {
 				active := make(map[string]uint64)
 				for i, m := range res.GetMembers() {
 					active[m.GetName()] = m.GetActiveTenants()
-					epoch := all[i].Epoch
+					var epoch uint64 // only a member itself tells it
 					if m.GetActiveTenants() > 0 { // the member has answered
 						epoch = uint64(40 + i)
 					}

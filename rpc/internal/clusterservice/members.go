@@ -1,7 +1,6 @@
 package clusterservice
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -20,14 +19,13 @@ type Member struct {
 	State                  tenantryv1.Member_State
 	// InState is the time since this node first saw the state.
 	InState time.Duration
-	Epoch   uint64
 	BusLive bool
 }
 
 func (m *Member) message() *tenantryv1.Member {
 	message := &tenantryv1.Member{
 		Name: m.Name, Zone: m.Zone, RpcAddress: m.Address, GossipAddress: m.GossipAddress,
-		State: m.State, Version: m.Version, Epoch: m.Epoch, Algorithm: m.Algorithm, BusLive: m.BusLive,
+		State: m.State, Version: m.Version, Algorithm: m.Algorithm, BusLive: m.BusLive,
 	}
 	if m.InState > 0 {
 		message.InState = durationpb.New(m.InState)
@@ -70,7 +68,7 @@ func (s *Service) ListMembers(ctx context.Context,
 		message.Release = own.GetRelease()
 		message.Reasons = own.GetReasons()
 		message.Degraded = own.GetDegraded()
-		message.Epoch = cmp.Or(own.GetEpoch(), m.Epoch)
+		message.Epoch = own.GetEpoch()
 		res.Members = append(res.Members, message)
 	}
 	return res, nil
