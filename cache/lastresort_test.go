@@ -35,11 +35,7 @@ func TestUnverifiedImportIsNoChange(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		joined := f.join()
 		joined.takeOver(f)
-		if a, err := joined.tenant.LastResort(f.cost, "0", deciding); !a.StandsIn {
-			f.Errorf("got %s", describe(a, err))
-		}
-		time.Sleep(f.cost.MaxStale)
-		_, err := joined.tenant.LastResort(f.cost, "0", deciding)
+		_, err := joined.tenant.LastResort(f.cost, "0", ReadOptions{Decision: true})
 		if e, ok := errors.AsType[*UnavailableError](err); !ok || e.KnowsChange {
 			f.Errorf("got %#v", err)
 		}

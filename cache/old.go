@@ -42,7 +42,9 @@ func (s *store) predatesChange(start instant, g generation) bool {
 // isVoid reports whether the outbox has declared an entry old. Such an entry is never served or
 // exported, in any class. It needs no lock.
 func (s *store) isVoid(e *entry) bool {
-	if s.kind.Relayed && !e.IsValid() {
+	// Its exporter may have missed a change that this node handled before it had the tenant.
+	isUnverifiedImport := e.Generation == 0
+	if s.kind.Relayed && (!e.IsValid() || isUnverifiedImport) {
 		return true
 	}
 	return s.predatesChange(e.Verified, e.Generation)

@@ -104,19 +104,15 @@ func TestChangedKindListsNoOldKeys(t *testing.T) {
 	})
 }
 
-// A value that is only in doubt travels, and may be STALE. One from before a change does not.
-func TestImportOfARelayedKindBringsNoOldValue(t *testing.T) {
-	for want, before := range map[string]func(*Tenant, []*Kind){
-		onlyStale:    (*Tenant).DoubtKinds,
-		noSubstitute: (*Tenant).KindsChanged,
-	} {
+func TestUnverifiedImportOfARelayedKindIsNotStale(t *testing.T) {
+	for _, before := range []func(*Tenant, []*Kind){(*Tenant).DoubtKinds, (*Tenant).KindsChanged} {
 		withRelayedCosts(t, Reference, func(f *fixture) {
 			f.origin.fail(errOutage)
 			before(f.tenant, []*Kind{f.cost})
 			time.Sleep(10 * time.Second)
 			joined := f.join()
 			joined.takeOver(f)
-			joined.want(f.cost, "0", want)
+			joined.want(f.cost, "0", noSubstitute)
 		})
 	}
 }
