@@ -142,14 +142,15 @@ func (ms *members) withOlderRules(m *member) {
 
 // makeTooOld removes the header from a member's responses that each supported release sends.
 func (ms *members) makeTooOld(m *member) {
-	m.Host = ms.network.Serve(m.peer.Name, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	withoutHeader := func(w http.ResponseWriter, r *http.Request) {
 		whole := httptest.NewRecorder()
 		m.handler.ServeHTTP(whole, r)
 		maps.Copy(w.Header(), whole.Header())
 		w.Header().Del(peers.ProcessHeader)
 		w.WriteHeader(whole.Code)
 		w.Write(whole.Body.Bytes())
-	}))
+	}
+	m.Host = ms.network.Serve(m.peer.Name, http.HandlerFunc(withoutHeader))
 }
 
 // runPeers runs peers until the end of the test.

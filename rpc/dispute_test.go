@@ -111,7 +111,9 @@ func TestEachInputNeedsBothSides(t *testing.T) {
 		poor      = `{"availableCredits":10}`
 	)
 	options := func(_ string, c *rpc.Config) {
-		c.Decisions = handlertest.Deciding(rpc.DecisionOptions{Payer: rpc.PayerAccount, Plan: true, Unlimited: true})
+		c.Decisions = handlertest.Deciding(rpc.DecisionOptions{
+			Payer: rpc.PayerAccount, Plan: true, Unlimited: true,
+		})
 	}
 	for _, test := range []struct{ name, kind, key, allows, refuses string }{
 		{"account", "user-status", "ann", team, otherTeam},

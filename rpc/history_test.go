@@ -34,7 +34,6 @@ func withHistory(name string, c *rpc.Config) {
 		}
 		return m
 	}
-	c.Process.Describe = func() *tenantryv1.GetNodeResponse { return &tenantryv1.GetNodeResponse{Node: name} }
 	c.Authenticate = func(_ context.Context, h http.Header) (*auth.Caller, error) {
 		if h.Get("Authorization") != "" {
 			return &auth.Caller{Name: "reader", Tenants: patterns("a"), Scope: auth.ScopeRead}, nil

@@ -8,8 +8,8 @@ import (
 // SpellingHeader contains the [Spelling] of the calling node.
 const SpellingHeader = "Tenantry-Peer-Spelling"
 
-// Spelling says how a node folds tenants and keys, such as "lower role=upper". A client sends the empty
-// one.
+// Spelling says how a node folds tenants and keys, such as "lower role=upper". A client sends the
+// empty one.
 //
 // A name means different items to nodes with different spellings. To a node that folds, "acme"
 // includes the rows of "Acme". To a node with exact names, it does not.

@@ -24,7 +24,9 @@ func TestStreaksAnswerLikeSingleCommands(t *testing.T) {
 		h := serve(t, func(c *rpc.Config) {
 			c.Authenticate, c.Names.FoldTenant = tokens.authenticate, strings.ToLower
 			c.Names.FoldKey = func(_, key string) string { return strings.ToLower(key) }
-			c.Limits.TenantRate = func(tenant string) (int, int) { return strings.Count(tenant, "limited"), 1000 }
+			c.Limits.TenantRate = func(tenant string) (int, int) {
+				return strings.Count(tenant, "limited"), 1000
+			}
 		})
 		for _, name := range []string{
 			"123:role:a", "123:role:b:c", "123:role:..", "123:user:a", "acme:role:a", "limited:role:a",

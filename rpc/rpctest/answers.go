@@ -91,7 +91,8 @@ func (n *Node) Reads() []Read { return take(n, &n.reads) }
 // CachedReads returns the calls of ReadCached since the last call, in order.
 func (n *Node) CachedReads() []Read { return take(n, &n.cachedReads) }
 
-// table has the fixed answers. It is also the origin, so that the node's own cache agrees with them.
+// table has the fixed answers. It is also the origin, so that the node's own cache agrees with
+// them.
 type table struct {
 	delay atomic.Int64
 

@@ -31,7 +31,8 @@ func TestMarshalMatchesProtobuf(t *testing.T) {
 		peer := &tenantryv1.PeerServiceGetResponse{Node: batch.GetNode(), Epoch: batch.GetEpoch()}
 		for _, r := range append(batch.GetResults(), nil) {
 			peer.Results = append(peer.Results, &tenantryv1.PeerResult{
-				Result: r, Deferred: rapid.Bool().Draw(t, "deferred"), StandsIn: rapid.Bool().Draw(t, "stands in"),
+				Result: r, Deferred: rapid.Bool().Draw(t, "deferred"),
+				StandsIn: rapid.Bool().Draw(t, "stands in"),
 			})
 		}
 		for _, m := range []proto.Message{batch, get, peer, drawPeerRequest(t)} {

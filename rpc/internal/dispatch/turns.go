@@ -12,8 +12,8 @@ import (
 func (d *Dispatcher) BeginBatch() *limit.Batch { return d.batches.Begin() }
 
 // ReadInBatch is [Dispatcher.Read] for one of many reads that a client has sent together. The
-// caller finds room for a large value. Sent may be zero. Batch is nil for a read that need not wait for
-// its turn.
+// caller finds room for a large value. Sent may be zero. Batch is nil for a read that need not wait
+// for its turn.
 func (d *Dispatcher) ReadInBatch(ctx context.Context, batch *limit.Batch, sent Sent, k request.Key,
 	b Bounds) (Result, error) {
 	res, err := d.readInTurn(ctx, batch, sent, k, b)
