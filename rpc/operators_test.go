@@ -279,7 +279,7 @@ func TestListMembersOfCluster(t *testing.T) {
 				active := make(map[string]uint64)
 				for i, m := range res.GetMembers() {
 					active[m.GetName()] = m.GetActiveTenants()
-					var epoch uint64 // only a member itself tells it
+					var epoch uint64              // only a member itself tells it
 					if m.GetActiveTenants() > 0 { // the member has answered
 						epoch = uint64(40 + i)
 					}

@@ -2,7 +2,6 @@ package peers
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -113,10 +112,6 @@ func (p *Prober) round(ctx context.Context, turn int, before map[string]int) map
 			failures[m.ID] = before[m.ID] + 1
 		case hasAnswer.Load(): // otherwise it counts as new
 			failures[m.ID] = 0
-		}
-		// Other faults matter only for the calls that they fail, and those log them.
-		if failures[m.ID] == maxFailures && errors.Is(errs[i], errTooOld) {
-			p.peers.cfg.Logger.Warn("node is too old, using other nodes", "node", m.Name, "error", errTooOld)
 		}
 		if failures[m.ID] >= maxFailures {
 			unreachable[m.Name] = fmt.Sprintf("peer %s is unreachable at %s: %.200s", m.Name, m.URL,

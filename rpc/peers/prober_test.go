@@ -1,11 +1,9 @@
 package peers
 
 import (
-	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/tenantry/tenantry/shard"
@@ -41,20 +39,6 @@ func TestProberFindsFaultsWithoutReads(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestLogNamesANodeThatIsTooOld(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var log strings.Builder
-		c := newCluster(t, 2, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
-		c.probe(func(c *cluster) { c.nodes[1].isTooOld = true })
-		sleep(t.Context(), time.Minute)
-		c.stop()
-		const want = `node=o2 error="the node is too old; upgrade it to release 0.8.0 first`
-		if got := log.String(); strings.Count(got, "\n") != 1 || !strings.Contains(got, want) {
-			t.Errorf("got %q, want one line with %q", got, want)
-		}
-	})
 }
 
 func TestProberFollowsChanges(t *testing.T) {

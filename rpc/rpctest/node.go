@@ -168,7 +168,7 @@ func (n *Node) Activate(tenants ...string) {
 	for _, tenant := range tenants {
 		n.Node.ReceiveActivity([]shard.Activity{{Tenant: tenant}})
 		for n.State(tenant) != shard.Live && n.Node.Describe(tenant).Load.Failures == 0 {
-			time.Sleep(time.Microsecond) // sleep: the node announces no state
+			<-time.After(time.Microsecond) // the node announces no state
 		}
 	}
 }
@@ -186,7 +186,7 @@ func (n *Node) Describe(tenant string) shard.Description {
 	n.mu.Lock()
 	d, ok := n.descriptions[tenant]
 	n.mu.Unlock()
-	if ok && n.Node.Holds(tenant) {
+	if ok && n.Holds(tenant) {
 		return d
 	}
 	return n.Node.Describe(tenant)

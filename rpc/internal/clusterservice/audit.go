@@ -59,7 +59,7 @@ func (s *Audit) GetAudit(ctx context.Context,
 		func(ctx context.Context, to shard.Peer) (*tenantryv1.AuditReport, error) {
 			res, err := s.cluster.clients.Audit(to).GetAudit(ctx, req)
 			if err != nil {
-				return missingReport(to.Name), nil
+				return missingReport(to.Name), nil //nolint:nilerr // the report names the node
 			}
 			return res.GetReport(), nil
 		})
@@ -101,7 +101,8 @@ func (s *Audit) CompareEntry(ctx context.Context,
 		func(ctx context.Context, to shard.Peer) ([]*tenantryv1.Comparison, error) {
 			res, err := s.cluster.clients.Audit(to).CompareEntry(ctx, req)
 			if err != nil {
-				return []*tenantryv1.Comparison{{Node: to.Name, Error: noAnswer}}, nil
+				missing := &tenantryv1.Comparison{Node: to.Name, Error: noAnswer}
+				return []*tenantryv1.Comparison{missing}, nil //nolint:nilerr // it names the node
 			}
 			return res.GetComparisons(), nil
 		})
