@@ -68,6 +68,7 @@ func TestRun(t *testing.T) {
 	}
 	t.Chdir(t.TempDir())
 	t.Setenv("MAKEFLAGS", "")
+	t.Setenv("PART", "") // "make lint" runs this test
 	os.WriteFile("Makefile", []byte(makefile), 0o600)
 	const list = "# a comment\nfirst\n\nsecond\nlast PART=a WORD=!\nlast PART=b\n"
 	os.WriteFile("list", []byte(list), 0o600)
