@@ -20,6 +20,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/auth"
 	"github.com/tenantry/tenantry/rpc/client"
 	"github.com/tenantry/tenantry/rpc/handlertest"
+	"github.com/tenantry/tenantry/rpc/rpctest"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -200,13 +201,21 @@ func TestServerWithoutHTTP2(t *testing.T) {
 func TestMembersOverTLS(t *testing.T) {
 	view := ringView(shard.Peer{Name: "n1", URL: "https://pod:1", ProcessID: "n1"})
 	servers := map[string]*httptest.Server{}
+	var stops []func()
 	for address, name := range map[string]string{"example.com:443": "n0", "pod:1": "n1"} {
-		node, config := liveNode(t, name)
+		node, stop := rpctest.StartNode()
+		stops = append(stops, stop)
+		seed(node)
 		node.SetView(view)
+		config := handlertest.Config(node, name)
+		config.Process.ID = name
 		config.Cluster.Epoch = view.Ring.Epoch
 		servers[address] = serve(t, rpc.NewHandler(config), true, true)
 	}
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+	for _, stop := range stops { // a node may start its goroutines only now
+		defer stop()
+	}
 	c := new(logBuffer).client(t, client.Config{
 		Nodes: []string{"https://example.com"}, Route: true, Timeout: time.Minute,
 		Transport: &http.Transport{
