@@ -97,6 +97,7 @@ func StartNode() (n *Node, stop func()) {
 	n.Auditor = shard.NewAuditor(n.Node, shard.AuditConfig{HasRoom: reader.HasRoom})
 	n.bus = newBus(n.Node, n.cache)
 	n.SetBus(n.bus)
+	n.bus.handle(func() {}) // a node is ready only after its first proof
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
