@@ -60,6 +60,7 @@ import (
 //	heard      its stand-in is from an event of ten seconds ago
 //	old        the change that it knows of is an hour old
 //	congested  its reads queue for the origin
+//	unmarked   it does not say that its value stands in, as in a dispute
 //	0.8        it runs that release, whose rules are older
 //	ancient    it is older than that
 //
@@ -211,10 +212,10 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 			a.Source = cache.SourceEvent
 		case "grace":
 			a.State = cache.Provisional
-			a.StandsIn = true
+			a.StandsIn = !n.is("unmarked")
 		case "stale":
 			a.State = cache.Stale
-			a.StandsIn = true
+			a.StandsIn = !n.is("unmarked")
 		case "lagging":
 			a.State = cache.Stale
 		case "cold", "changed":
@@ -234,7 +235,7 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 		case "after":
 			n.delay, _ = time.ParseDuration(words[i+1])
 		case "forwarder", "holder", "owner", "follower", "fresh", "dead", "no", "recent", "knows",
-			"hears", "heard", "old", "congested", "0.8", "ancient", n.delay.String():
+			"hears", "heard", "old", "congested", "unmarked", "0.8", "ancient", n.delay.String():
 		default:
 			t.Fatalf("unknown word %q in %q", word, words)
 		}

@@ -80,10 +80,7 @@ func currentMutations() []mutation {
 		{
 			"current-forwarded", "C16: an owner gets the flag",
 			[]edit{skip(boundsFile, "b.SetCurrent(read.GetCurrent() != nil)")},
-			trial{"bus-delay", func(s *engine.Settings) {
-				currentAnswers(s)
-				s.Nodes = 3
-			}},
+			unitTest{"rpc", "TestCurrentInREST"}, // a trial only gets errors, by the next rule
 		},
 		{
 			"current-owner-ignores", "C16: an owner's answer that is not current is an error",
