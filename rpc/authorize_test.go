@@ -182,6 +182,8 @@ func TestAuthorizeLimitsRoles(t *testing.T) {
 		var roles []string
 		for i := range n {
 			roles = append(roles, fmt.Sprintf("%q", fmt.Sprint("role-", i)))
+			h.node.Set("t", "role", fmt.Sprint("role-", i),
+				cache.Answer{Absent: true, Source: cache.SourceOrigin})
 		}
 		list := strings.Join(roles, ",") + more
 		h.node.Set("t", "user-status", "ann", fresh(`{"status":"active","roles":[`+list+`]}`))

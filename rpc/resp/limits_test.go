@@ -266,7 +266,7 @@ func TestStop(t *testing.T) {
 	h.node.Wait = func(context.Context, rpctest.Entry) { begun.Store(true); <-release }
 	busy, idle := h.dial(t), h.dial(t)
 	idle.want("PING", "+PONG")
-	busy.send("GET 123:role:none\r\n")
+	busy.send("GET 123:user:none\r\n")
 	for !begun.Load() {
 		runtime.Gosched()
 	}

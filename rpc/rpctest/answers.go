@@ -51,6 +51,7 @@ func (n *Node) Read(ctx context.Context, tenant, kind, key string,
 	o.NoActivation = o.NoActivation || !n.Owns(tenant)
 	r, isFixed := n.table.get(e)
 	if !isFixed {
+		n.awaitList(tenant, kind, o)
 		return n.Node.Read(ctx, tenant, kind, key, o)
 	}
 	if _, _, err := n.Node.ReadCached(tenant, kind, key, o); err != nil { // it activates the tenant
@@ -65,12 +66,22 @@ func (n *Node) ReadCached(tenant, kind, key string,
 	e := Entry{tenant, kind, key}
 	record(n, &n.cachedReads, Read{e, o})
 	o.NoActivation = o.NoActivation || !n.Owns(tenant)
-	a, ok, err := n.Node.ReadCached(tenant, kind, key, o)
 	r, isFixed := n.table.get(e)
+	if !isFixed {
+		n.awaitList(tenant, kind, o)
+	}
+	a, ok, err := n.Node.ReadCached(tenant, kind, key, o)
 	if err != nil || !isFixed {
 		return a, ok, err
 	}
 	return r.answer, r.isInMemory(), nil
+}
+
+// awaitList keeps a read from racing with the first list of its kind, which may answer it too.
+func (n *Node) awaitList(tenant, kind string, o cache.ReadOptions) {
+	if n.IsCritical(kind) && !o.NoActivation {
+		n.Activate(tenant)
+	}
 }
 
 // LastResort prefers a fixed answer, which it has only from memory.

@@ -168,9 +168,16 @@ func (n *Node) Watch(ctx context.Context, tenant string, o shard.WatchOptions,
 func (n *Node) Activate(tenants ...string) {
 	for _, tenant := range tenants {
 		n.Node.ReceiveActivity([]shard.Activity{{Tenant: tenant}})
-		for n.State(tenant) != shard.Live && n.Node.Describe(tenant).Load.Failures == 0 {
-			<-time.After(time.Microsecond) // the node announces no state
+		n.awaitLoad(tenant)
+	}
+}
+
+func (n *Node) awaitLoad(tenant string) {
+	for n.Holds(tenant) && n.State(tenant) != shard.Live {
+		if n.Node.Describe(tenant).Load.Failures > 0 {
+			return
 		}
+		<-time.After(time.Microsecond) // the node announces no state
 	}
 }
 
