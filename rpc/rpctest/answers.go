@@ -11,6 +11,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
+	"github.com/tenantry/tenantry/cache/wakeup"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -143,10 +144,7 @@ func (t *table) get(e Entry) (r result, ok bool) {
 }
 
 func (t *table) wait(ctx context.Context) {
-	select {
-	case <-time.After(time.Duration(t.delay.Load())):
-	case <-ctx.Done():
-	}
+	_ = wakeup.Sleep(ctx, time.Duration(t.delay.Load())) // origintest drops a late response
 }
 
 // Item implements [origintest.Source].

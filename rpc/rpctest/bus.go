@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/wakeup"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/subscriber"
 )
@@ -87,10 +88,7 @@ func (b *bus) Follow(tenants ...string) {
 		b.followed[tenant] = true
 		b.unconfirmed[tenant] = true
 	}
-	select {
-	case b.due <- struct{}{}:
-	default:
-	}
+	wakeup.Poke(b.due)
 }
 
 // Unfollow forgets tenants.

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/tenantry/tenantry/cache/wakeup"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/definition"
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
@@ -162,10 +163,7 @@ func (l *link) add(f *Feed) (id uint64) {
 
 func (l *link) command(c *tenantryv1.FollowCommand) {
 	l.commands = append(l.commands, c)
-	select {
-	case l.poke <- struct{}{}:
-	default:
-	}
+	wakeup.Poke(l.poke)
 }
 
 // requests is the [dispatch.Requests] of the link.

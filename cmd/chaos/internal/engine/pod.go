@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/wakeup"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/origin"
 	"github.com/tenantry/tenantry/cmd/chaos/internal/testbed"
@@ -63,10 +64,7 @@ func (p *pod) routes() http.Handler {
 	})
 	mux.HandleFunc("GET /addresses/{name}", listAddresses)
 	mux.HandleFunc("POST /start", func(http.ResponseWriter, *http.Request) {
-		select {
-		case p.started <- struct{}{}:
-		default:
-		}
+		wakeup.Poke(p.started)
 	})
 	mux.HandleFunc("GET /tally", func(w http.ResponseWriter, _ *http.Request) {
 		p.mu.Lock()

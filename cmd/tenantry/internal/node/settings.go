@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/tenantry/tenantry/cache/wakeup"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/config"
 	"github.com/tenantry/tenantry/cmd/tenantry/internal/kinds"
 	"github.com/tenantry/tenantry/rpc"
@@ -151,10 +152,7 @@ func (n *Node) apply(s *settings) {
 	n.cache.SetGrace(s.cfg.Coherence.Grace)
 	n.cache.SetAdaptiveTTL(adaptiveTTL(&s.cfg.Kinds.AdaptiveTTL))
 	n.shard.SetLimits(shardLimits(&s.cfg))
-	select {
-	case n.applied <- struct{}{}:
-	default:
-	}
+	wakeup.Poke(n.applied)
 }
 
 // activeStatuses returns the statuses of users who may run operations.
