@@ -167,7 +167,7 @@ func TestMaxStaleCountsFromTheTTL(t *testing.T) {
 		f.origin.fail(errDown)
 		f.prove(107 * time.Second)
 		f.want(f.user, "u", "1 stale origin")
-		f.want(f.cost, "missing", "absent stale memory") // the breaker is open by now
+		f.want(f.cost, "missing", "absent stale memory") // the breaker has opened
 		f.prove(20 * time.Second)
 		f.want(f.user, "u", "*cache.UnavailableError")
 		f.want(f.cost, "missing", "*cache.UnavailableError")

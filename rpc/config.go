@@ -103,7 +103,7 @@ type Readiness interface {
 type Cluster struct {
 	// Epoch returns the epoch of the node's ring.
 	Epoch func() uint64
-	// Peers calls the other nodes. It is nil if there can be none, as in "tenantry dev".
+	// Peers calls the other nodes. It is nil for a node that runs alone, as in "tenantry dev".
 	Peers *peers.Peers
 	// Secret authenticates other nodes.
 	Secret string

@@ -1,5 +1,5 @@
 // Package faults is internal to Tenantry. It remembers what goes wrong for each tenant, and decides
-// what of it is logged.
+// which faults to log.
 //
 // A fault begins with a failure and is over with the next success of the same source, such as the
 // list of a kind. The log gets one line for each of the two. While a fault continues, it gets one

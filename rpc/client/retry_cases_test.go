@@ -106,7 +106,7 @@ func describeCall(ctx context.Context, lib *client.Client, call string) string {
 	return strings.Join(words, " ")
 }
 
-// isTooOld reports whether an error says that a node is too old, and what to do.
+// isTooOld reports whether an error asks for the upgrade of a node that is too old.
 func isTooOld(err error) bool {
 	return isUnavailable(err) && client.Reason(err) == "old_node" &&
 		strings.Contains(err.Error(), "too old for this library; upgrade it to 0.8.0")

@@ -28,7 +28,7 @@ import (
 // Source is the service behind a reader. Its values need not be JSON, but its ETags need quotes.
 //
 // [cache.ErrAbsent] becomes the status 404, [cache.ErrNotModified] becomes 304, and a [StatusError]
-// its own status. A [*cache.FaultError] is what the reader finds in the body of a response. Any
+// its own status. The reader finds a [*cache.FaultError] in the body of a response. Any
 // other error is a failure to connect.
 type Source interface {
 	// Item returns an item.

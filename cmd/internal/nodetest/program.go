@@ -17,11 +17,11 @@ type Program struct {
 	Path   string
 	Args   []string
 	Dir    string   // default: the folder of this process
-	Env    []string // all variables; default: those of this process
+	Env    []string // all variables; default: inherited
 	Log    string   // the file to which each run appends its output
 	Stdout *os.File // default: the log
 	Files  int      // that it may open; default: the limit of this process
-	Cgroup string   // the folder of its cgroup; default: that of this process
+	Cgroup string   // the folder of its cgroup; default: inherited
 
 	running atomic.Pointer[exec.Cmd]
 }

@@ -24,7 +24,7 @@ type Secrets struct {
 	Node tlstest.Pair
 	// Tokens are those that nodes accept, for all tenants.
 	Tokens []string
-	// Scope is that of the tokens; empty means the default.
+	// Scope applies to each token. Empty means the default.
 	Scope string
 	// Expired is a token that nodes know, but refuse. It may be empty.
 	Expired string
@@ -118,7 +118,7 @@ func (s *Secrets) writeTo(folder string) error {
 	return write(TokensFile, s.tokens())
 }
 
-// Concatenate returns the contents of some files, such as those of authorities.
+// Concatenate joins the contents of some files, such as CA certificates.
 func Concatenate(files ...string) (string, error) {
 	var text strings.Builder
 	for _, file := range files {

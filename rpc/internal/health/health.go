@@ -1,7 +1,7 @@
 // Package health serves the health check of gRPC over all protocols of Connect. Every service is as
 // ready as the node.
 //
-// The messages are those of grpc-go, which the exporters of OpenTelemetry link anyway. Reflection
+// It uses grpc-go's messages, which the exporters of OpenTelemetry link anyway. Reflection
 // finds the service there. A second generated copy would register the same names, and the process
 // would panic. connectrpc.com/grpchealth renames the statuses, so a client of the standard protocol
 // cannot read its JSON.

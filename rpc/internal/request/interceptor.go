@@ -31,7 +31,7 @@ type Middleware struct {
 }
 
 // NewMiddleware returns the middleware of a node. The secret authenticates other nodes. Without
-// one, there are none.
+// a secret, it admits no node.
 func NewMiddleware(authenticate auth.Authenticate, secret string, reg prometheus.Registerer,
 	log *slog.Logger) *Middleware {
 	return &Middleware{
