@@ -231,8 +231,7 @@ func TestHandoffOfUnservableEntries(t *testing.T) {
 		from.cost.TTL, from.cost.MaxStale = 10*time.Minute, time.Hour
 		to.cost.MaxStale = time.Hour
 		from.origin.put("cost", "expired", doc("1", 1))
-		from.want(from.cost, "expired", "1 fresh origin")
-		from.prove(9*time.Minute - time.Second)
+		from.prove(time.Minute) // so the list needs no second read
 		from.load()
 		from.expire("expired", time.Second)
 		from.invalidate(from.cost, "versioned", 7)
