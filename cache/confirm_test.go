@@ -103,10 +103,29 @@ func TestShortFaultDelaysConfirmationsOnlyBriefly(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
 		f.withoutLag()
 		f.origin.fail(errDown)
-		f.setMany(20)
+		f.setMany(1) // too few failures for a breaker
 		f.prove(300 * time.Millisecond)
 		f.origin.fail(nil)
 		f.prove(time.Second)
+		f.wantConfirmed(1)
+	})
+}
+
+// An open breaker admits one check as its probe. The others follow at their next try.
+func TestConfirmationsFollowTheProbe(t *testing.T) {
+	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.origin.fail(errDown)
+		f.setMany(20)
+		f.prove(300 * time.Millisecond)
+		f.origin.fail(nil)
+		f.origin.delay(10 * time.Millisecond)
+		failed := f.origin.total()
+		f.prove(time.Second)
+		if probes := f.origin.total() - failed; probes != 1 {
+			f.Errorf("%d reads after the breaker's delay, want one", probes)
+		}
+		f.prove(1300 * time.Millisecond)
 		f.wantConfirmed(20)
 	})
 }

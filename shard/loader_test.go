@@ -2,6 +2,7 @@ package shard
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/origin/origintest"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -49,7 +51,8 @@ func TestOnlyFailedListsAreRetried(t *testing.T) {
 
 func TestReconnectEndsRetryDelay(t *testing.T) {
 	testNode(t, Config{}, func(f *fixture) {
-		f.origin.fail(errDown, "role")
+		// A failure to connect would open the breaker of the host, and only one list could probe it.
+		f.origin.fail(origintest.StatusError(http.StatusInternalServerError), "role")
 		f.want("acme", "cost", "a", "1 fresh origin")
 		f.wait(65 * time.Second) // the next retry is due after 92 s
 		f.origin.fail(nil, "role")
