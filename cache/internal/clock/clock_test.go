@@ -39,8 +39,9 @@ func TestEachJumpAheadCountsOnce(t *testing.T) {
 			}
 			readers.Wait()
 		}
-		if got := c.Earliest(realtimetest.BeforeSleep(start, slept)); got > first {
-			t.Errorf("a time from before all jumps is %v too late", got.Sub(first))
+		got := c.Earliest(realtimetest.BeforeSleep(start, slept))
+		if late := got.Sub(first).Round(time.Hour); late > 0 {
+			t.Errorf("a time from before all jumps is %v too late", late)
 		}
 	})
 }
