@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/wakeup"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/proto/gen/tenantry/v1/tenantryv1connect"
 )
@@ -105,9 +106,7 @@ func Listens(ctx context.Context, address string) bool {
 // which leaves the CPU to the servers.
 func Await(ctx context.Context, maxPause time.Duration, condition func() bool) bool {
 	for pause := time.Millisecond; !condition(); pause = min(2*pause, maxPause) {
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if wakeup.Sleep(ctx, pause) != nil {
 			return false
 		}
 	}

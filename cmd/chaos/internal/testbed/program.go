@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/tenantry/tenantry/cache/wakeup"
 	"github.com/tenantry/tenantry/cmd/internal/nodetest"
 )
 
@@ -37,13 +38,4 @@ func serve(ctx context.Context, p *nodetest.Program, addr string) error {
 }
 
 // Sleep waits. It returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+func Sleep(ctx context.Context, d time.Duration) bool { return wakeup.Sleep(ctx, d) == nil }
