@@ -358,6 +358,9 @@ func TestRareTenantsDoNotPushOutBusyOnes(t *testing.T) {
 		if local < 900 {
 			c.Errorf("%d of 1,000 decisions of busy tenants are local", local)
 		}
+		if s := lib.Stats(); s.UnaryCalls > 0 {
+			c.Errorf("a rare tenant has lost its copies before its decision: %+v", s)
+		}
 	})
 }
 

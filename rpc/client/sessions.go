@@ -19,9 +19,10 @@ const defaultNearBytes = 64 << 20
 
 // sessions holds the sessions and the copies of a client.
 type sessions struct {
-	pools *session.Pools
-	store *near.Store
-	kept  tenantSet
+	pools  *session.Pools
+	store  *near.Store
+	pauses near.Pauses
+	kept   tenantSet
 	// warned is set after the log has named the size that the copies need.
 	warned atomic.Bool
 	life   context.Context //nolint:containedctx // it ends with the client, not with a call

@@ -61,9 +61,7 @@ func TestLateValueYieldsToAnAnswer(t *testing.T) {
 		node.Set("acme", "role", "rep", fresh(`{"permissions":["*"]}`))
 		node.ItemsChanged("acme", "role", []string{"rep"})
 		time.Sleep(originDelay / 2)
-		newer := fresh(`{"permissions":[]}`)
-		newer.TTL = 0 // so it leaves no copy
-		node.Set("acme", "role", "rep", newer)
+		node.Set("acme", "role", "rep", unkept(`{"permissions":[]}`))
 		c.authorize(lib, false, false)
 		time.Sleep(originDelay)
 		c.authorize(lib, false, false)

@@ -3,6 +3,7 @@
 // counts, so a tenant returns when it has more calls than another. The Go library does the same.
 
 import { performance } from "node:perf_hooks";
+import { Pauses } from "./pauses.js";
 import { Shortage } from "./shortage.js";
 import type { Logger, Stats } from "./types.js";
 import { Values } from "./values.js";
@@ -44,6 +45,7 @@ const SWEEP_COPIES = 500;
 export class Budget {
   readonly values: Values;
   readonly shortage: Shortage;
+  readonly pauses = new Pauses();
   /** The kinds that have had a copy. Only the kinds of a node get one. */
   readonly kinds: string[] = [];
   readonly #residents: Resident[] = [];
@@ -143,7 +145,7 @@ export class Budget {
     let lowest = Number.POSITIVE_INFINITY;
     for (let i = 0; i < CANDIDATES; i++) {
       const next = all[Math.floor(Math.random() * all.length)] as Resident;
-      if (next === spared && next.bytes <= usual) continue;
+      if (next === spared && next.bytes <= Math.max(usual, MIN_BYTES)) continue;
       const value = next.calls / Math.max(next.bytes, usual);
       if (value < lowest) [victim, lowest] = [next, value];
     }

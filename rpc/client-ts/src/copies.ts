@@ -65,6 +65,22 @@ type DatedInput = Input & { readonly verified: number };
 
 type Place = [kind: string, key: string, copy: Copy];
 
+/** Stands for a deleted copy, whose new value may follow. */
+interface Vacancy {
+  keys: string[];
+  /** The digest of the answers that callers have got since, if any. */
+  seen?: bigint;
+}
+
+/** A read can overtake the drops, so any value but the one that callers have seen may be older. */
+function admits({ seen }: Vacancy, { digest }: Offer): boolean {
+  return seen === undefined || seen === digest;
+}
+
+function mayKeep({ keepMs, entry }: Offer): boolean {
+  return keepMs !== 0 && entry.freshness.state === "fresh";
+}
+
 /** The copies of one tenant, in one spelling, from one session. */
 export class TenantCopies implements Keeper, Resident {
   calls = 0;
@@ -73,8 +89,8 @@ export class TenantCopies implements Keeper, Resident {
   readonly #copies = new Array<Map<string, Copy> | undefined>(USUAL_KINDS);
   /** All keys of the copies that have several. The first has the node's spelling. */
   #aliases: Map<Copy, string[]> | undefined;
-  /** The keys of copies that drops have deleted since the last sweep. Their values may follow. */
-  #vacancies: Map<string, string[]> | undefined;
+  /** By kind and key, since the last sweep. */
+  #vacancies: Map<string, Vacancy> | undefined;
   readonly #backlog = new Backlog((extra) => this.#addExtra(extra));
   #size = 0;
   #absenceBytes = 0;
@@ -138,13 +154,18 @@ export class TenantCopies implements Keeper, Resident {
     const isFreshAbsence = json === undefined && freshness.state === "fresh";
     if (!isFreshAbsence) this.#refuteRoster(kind, key);
     this.#backlog.flush(kind, key);
-    this.#takeVacancy(kind, key); // the value on its way may be older than this one
-    const known = this.#take(kind, key) ?? [];
+    const known = this.#take(kind, key);
     this.#take(kind, asked);
+    const vacancy = this.#takeVacancy(kind, key, known);
+    // Results come in any order, so two different ones end the vacancy.
+    if (vacancy && !mayKeep(offer) && offer.digest && admits(vacancy, offer)) {
+      this.#addVacancy(kind, key, { keys: vacancy.keys, seen: offer.digest });
+    }
     this.#expires = Math.floor(offer.since + LINGER_MS);
     // A read with a bound is a call too, but it has asked for no copy.
     this.#lastCall = Math.max(this.#lastCall, Math.floor(offer.since));
-    this.#keep(kind, [...new Set([key, asked, ...known])].slice(0, MAX_SPELLINGS), offer);
+    const keys = new Set([key, asked, ...(known ?? [])]);
+    this.#keep(kind, [...keys].slice(0, MAX_SPELLINGS), offer);
   }
 
   add(extras: readonly Extra[]): void {
@@ -181,11 +202,10 @@ export class TenantCopies implements Keeper, Resident {
     this.#backlog.flush(kind, key);
     const held = this.#take(kind, key);
     if (held) this.budget.stats.drops++;
-    const deleted = this.#takeVacancy(kind, key);
-    const keys = held ?? deleted;
-    if (!keys) return;
-    if (replacement) this.#keep(kind, keys, replacement);
-    else this.#addVacancy(kind, key, keys);
+    const vacancy = this.#takeVacancy(kind, key, held);
+    if (!vacancy) return;
+    if (replacement && admits(vacancy, replacement)) this.#keep(kind, vacancy.keys, replacement);
+    else this.#addVacancy(kind, key, vacancy);
   }
 
   /** Evicts with the CLOCK algorithm. */
@@ -308,7 +328,7 @@ export class TenantCopies implements Keeper, Resident {
   /** The first key has the node's spelling. The others come from callers. */
   #keep(kind: string, keys: string[], offer: Offer, mayEvict = true): void {
     const { json, freshness } = offer.entry;
-    if (this.closed || offer.keepMs === 0 || freshness.state !== "fresh") return;
+    if (this.closed || !mayKeep(offer)) return;
     const { limit, kinds, stats, values, shortage } = this.budget;
     const key = keys[0] as string;
     const copy = new Copy(offer, this.session.node);
@@ -360,17 +380,17 @@ export class TenantCopies implements Keeper, Resident {
     return keys;
   }
 
-  #addVacancy(kind: string, key: string, keys: string[]): void {
+  #addVacancy(kind: string, key: string, vacancy: Vacancy): void {
     this.#vacancies ??= new Map();
     if (this.#vacancies.size >= MAX_VACANCIES) this.#vacancies.clear();
-    this.#vacancies.set(`${kind}/${key}`, keys);
+    this.#vacancies.set(`${kind}/${key}`, vacancy);
   }
 
-  /** Ends a vacancy, and returns its keys. */
-  #takeVacancy(kind: string, key: string): string[] | undefined {
-    const keys = this.#vacancies?.get(`${kind}/${key}`);
-    if (keys) this.#vacancies?.delete(`${kind}/${key}`);
-    return keys;
+  /** Ends a vacancy, and returns it. The keys of a copy that was just deleted make a new one. */
+  #takeVacancy(kind: string, key: string, keys: string[] | undefined): Vacancy | undefined {
+    const old = this.#vacancies?.get(`${kind}/${key}`);
+    if (old) this.#vacancies?.delete(`${kind}/${key}`);
+    return keys ? { keys } : old;
   }
 
   #clear(): void {

@@ -8,12 +8,14 @@ import { isNodeFault, TenantryError, unavailable } from "./errors.js";
 import { noteOverload } from "./failover.js";
 import type { BatchGetItem } from "./gen/tenantry/v1/cache_pb.js";
 import { type Outcome, Read } from "./outbox.js";
+import type { Pauses } from "./pauses.js";
 import { Trip } from "./retry.js";
 import type { Router } from "./router.js";
 import {
   decideAll,
   dependentsOf,
   inputsOf,
+  type Known,
   type Name,
   type Question,
   skipsBalance,
@@ -96,6 +98,9 @@ async function share(router: Router, copies: TenantCopies, read: Read): Promise<
 /**
  * Reads the missing inputs side by side, and decides for each operation. It returns undefined if a
  * node must. All inputs come from one session, because nodes may define their kinds differently.
+ *
+ * The inputs are the copies of one moment, which the node keeps consistent. Only a balance may come
+ * from a read instead, because a busy wallet changes during each read.
  */
 export async function decideFromReads(
   router: Router,
@@ -107,29 +112,35 @@ export async function decideFromReads(
   const terms = session?.terms;
   if (!session || !terms) return undefined;
   router.copiesAt(session, q.tenant); // a tenant that moves needs all its inputs again
-  const freshness: Freshness = { state: "fresh", source: "memory", ageMs: 0, node: session.node };
-  const trip = new Trip(router, call, q.tenant);
-  const fetched = new Map<string, Entry>();
   const copyOf = (kind: string, key: string, now: number) => {
     const copies = router.tenants.get(q.tenant);
     if (copies?.session !== session || !session.lease.holds(now)) return undefined;
     return copies.input(kind, key, now);
   };
-
   const known = { terms, get: (kind: string, key: string) => copyOf(kind, key, performance.now()) };
-  const load = async ([kind, key]: Name) => {
-    const copy = known.get(kind, key) ?? fetched.get(`${kind}/${key}`);
+  const { pauses } = router.shared.budget;
+  if (lacksPausedInput(pauses, q, operations, known)) return undefined;
+
+  const freshness: Freshness = { state: "fresh", source: "memory", ageMs: 0, node: session.node };
+  const trip = new Trip(router, call, q.tenant);
+  const balances = new Map<string, Entry>();
+  const fetched: Name[] = [];
+  const load = async (name: Name) => {
+    const [kind, key] = name;
+    const copy = known.get(kind, key);
     if (copy) return copy;
-    if (kind === "credit-balance" && skipsBalance(q, known)) return undefined;
+    const isBalance = kind === "credit-balance";
+    if (isBalance && skipsBalance(q, known)) return undefined;
     const entry = await readInSession(trip, toItem(kind, key), "input", session);
+    if (entry && !isBalance) fetched.push(name);
     if (entry instanceof TenantryError || entry?.freshness.state !== "fresh") return undefined;
     if (entry.freshness.source === "origin") freshness.source = "origin";
-    fetched.set(`${kind}/${key}`, entry);
-    return entry;
+    if (isBalance) balances.set(key, entry);
+    return known.get(kind, key);
   };
   const loadWithDependents = async (name: Name) => {
-    const entry = await load(name);
-    if (name[0] === "user-status") await Promise.all(dependentsOf(q, terms, entry).map(load));
+    const copy = await load(name);
+    if (name[0] === "user-status") await Promise.all(dependentsOf(q, terms, copy).map(load));
   };
   const loadAll = async () => {
     if (q.type === "afford" && q.hidesBalance) {
@@ -142,19 +153,33 @@ export async function decideFromReads(
   // If the origin hangs, the node needs the rest of the time for its own answer.
   await atMost(call.timeoutMs / 3, loadAll());
 
-  // A copy may have ended during the wait.
+  // Nothing waits from here on, so no event comes between two inputs.
+  const now = performance.now();
   const get = (kind: string, key: string) => {
-    const now = performance.now();
     const copy = copyOf(kind, key, now);
-    const entry = fetched.get(`${kind}/${key}`);
-    const ageMs = copy ? Math.ceil(now - copy.verified) : entry?.freshness.ageMs;
+    const balance = kind === "credit-balance" ? balances.get(key) : undefined;
+    const ageMs = copy ? Math.ceil(now - copy.verified) : balance?.freshness.ageMs;
     freshness.ageMs = Math.max(freshness.ageMs, ageMs ?? 0);
-    return copy ?? entry;
+    return copy ?? balance;
   };
   const latest = session.terms;
   if (!latest) return undefined;
   const decisions = decideAll(q, operations, { terms: latest, final: true, freshness, get });
-  return decisions && { decisions, terms: latest };
+  if (decisions) return { decisions, terms: latest };
+  for (const [kind, key] of fetched) {
+    if (!copyOf(kind, key, now)) pauses.add(q.tenant, kind, now);
+  }
+  return undefined;
+}
+
+/** Reports whether a decision lacks an input whose read would probably leave no copy. */
+function lacksPausedInput(pauses: Pauses, q: Question, operations: string[], known: Known) {
+  const now = performance.now();
+  if (!pauses.hasAny(now)) return false;
+  const dependents = dependentsOf(q, known.terms, known.get("user-status", q.user));
+  return [...inputsOf(q, operations, known.terms), ...dependents].some(
+    ([kind, key]) => pauses.has(q.tenant, kind, now) && !known.get(kind, key),
+  );
 }
 
 /**

@@ -149,7 +149,7 @@ export function dependentsOf(q: Question, terms: Terms, status: Input | undefine
   return names;
 }
 
-type Known = Pick<Inputs, "terms" | "get">;
+export type Known = Pick<Inputs, "terms" | "get">;
 
 /** Reports whether the caller does not get the balance, and the operation is known to be free. */
 export function skipsBalance(q: Question, known: Known): boolean {

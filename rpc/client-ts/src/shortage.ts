@@ -76,7 +76,7 @@ export class Shortage {
 }
 
 /** Returns 30 bits. */
-function hashOf(...names: string[]): number {
+export function hashOf(...names: string[]): number {
   let hash = 0;
   for (const name of names) {
     for (let i = 0; i < name.length; i++) hash = mix(hash ^ name.charCodeAt(i));

@@ -295,3 +295,33 @@ test("a call, a renewal, and a reset each see the inputs that came just before",
   copies.drop("", "");
   assert.equal(copies.answer("role", "reset"), undefined);
 });
+
+// The cache begins with a copy of the value 1. An answer may not be kept. The value 0 has no digest.
+for (const [name, events, want] of [
+  ["the value follows its drop", "drop, value 2", "2"],
+  ["a caller has seen it", "drop, answer 2, answer 2, value 2", "2"],
+  ["the answer overtakes the drop", "answer 2, drop, value 2", "2"],
+  ["a caller has seen another", "drop, answer 3, value 2", undefined],
+  ["a further drop proves nothing", "drop, answer 3, drop, value 2", undefined],
+  ["the seen value comes later", "drop, answer 3, value 2, value 3", "3"],
+  ["a slow answer is older", "drop, answer 3, answer 2, value 2", undefined],
+  ["the answer has no digest", "drop, answer 0, value 2", undefined],
+]) {
+  test(`which value fills a vacancy: ${name}`, () => {
+    const copies = nearCache(2 ** 20).open("t");
+    copies.put("role", "r", "r", offer(1));
+    for (const [what, value] of events.split(", ").map((event) => event.split(" "))) {
+      const next = value && { ...offer(Number(value)), digest: BigInt(value) };
+      if (what === "answer") copies.put("role", "r", "r", { ...next, keepMs: 0 });
+      else copies.drop("role", "r", next);
+    }
+    assert.equal(copies.read("role", "r")?.json, want);
+  });
+}
+
+test("a small cache keeps the inputs of a rare tenant until its decision", () => {
+  const { decide, play } = nearCache(40_000);
+  play(1000, () => random(20));
+  decide(99, 0, 0);
+  assert.ok(decide(99, 0, 0));
+});

@@ -235,7 +235,10 @@ test("a near cache that is too small says so at the start", async (t) => {
     [64, false],
     [8192, true],
   ]) {
-    const { client } = await setUp(t, { nearCache: { tenants: ["*"], bytes } });
+    const { node, client } = await setUp(t, { nearCache: { tenants: ["*"], bytes } });
+    const { respond } = node;
+    const yes = { case: "authorize", value: { allowed: true, rules: 4, freshness: { state: 1 } } };
+    node.respond = (read) => (read.item ? respond(read) : { answer: yes });
     assert.equal(/^tenantry: nearCache.bytes is 64, too small/.test(client.log.join()), !isKept);
     for (let i = 0; i < 2; i++) assert.ok(await client.allowed("t", "crm.leads.create", "u"));
     assert.equal(client.stats().localDecisions, isKept ? 1 : 0);
@@ -402,7 +405,7 @@ test("with confirm_no, only a usable answer of a node replaces a no", async (t) 
   }
 });
 
-test("a value follows its drop, unless an answer came between", async (t) => {
+test("a value follows its drop, unless an unknown answer came between", async (t) => {
   const { node, client, get, nextRead } = await setUp(t);
   const drop = (key, replacement) =>
     node.send("drop", { tenant: "t", kind: "user", key, replacement });

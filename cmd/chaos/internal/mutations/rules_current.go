@@ -146,7 +146,7 @@ func confirmMutations() []mutation {
 		},
 		{
 			"library-no", "Libraries: a node confirms each no",
-			[]edit{never("rpc/client/decide.go", "in.terms().GetConfirmNo()")},
+			[]edit{never("rpc/client/decide.go", "in.view.Lease.GetConfirmNo()")},
 			unitTest{"rpc/client", "TestNodeConfirmsEachNo"},
 		},
 	}

@@ -107,11 +107,27 @@ func valueMutations() []mutation {
 		},
 		{
 			"older-value", "Libraries: the value that follows a drop yields to a later answer",
-			[]edit{
-				skip("rpc/client/internal/near/shelf.go", "delete(s.vacancies, place{t, node})"),
-				skip("rpc/client/internal/near/shelf.go", "delete(t.shelf.vacancies, place{t, node})"),
-			},
+			[]edit{always("rpc/client/internal/near/vacancies.go", "v.seen == digest")},
 			unitTest{"rpc/client", "TestLateValueYieldsToAnAnswer"},
+		},
+		{
+			"fetched-input", "Libraries: only a balance may be an input without a copy",
+			[]edit{never("rpc/client/fetch.go", "input.Kind != decision.KindCreditBalance")},
+			unitTest{"rpc/client", "TestFetchedInputEndsWithItsDrop"},
+		},
+		{
+			"one-moment", "Libraries: no event comes between two inputs of a decision",
+			[]edit{
+				before("rpc/client/internal/near/view.go", "return Moment{v.tenant, v.now}",
+					"v.tenant.mu.RUnlock()"),
+				skip("rpc/client/internal/near/view.go", "m.tenant.mu.RUnlock()"),
+			},
+			unitTest{"rpc/client/internal/near", "TestDropWaitsForAMoment"},
+		},
+		{
+			"endless-pause", "Libraries: a pause of reads ends with its period",
+			[]edit{swap("rpc/client/internal/near/pauses.go", "int64(now.monotonic/pausePeriod)", "0")},
+			unitTest{"rpc/client", "TestReadsThatLeaveNoCopyPause"},
 		},
 		{
 			"skipped-balance", "Decisions: only free operations go without the balance",

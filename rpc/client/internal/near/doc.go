@@ -12,6 +12,9 @@
 // without a hit. Otherwise it keeps only what callers read. A drop without a value leaves a
 // vacancy, which the value fills when it follows.
 //
+// A decision reads its inputs in one [Moment], so no event comes between two of them. If a read
+// leaves no copy, a node must decide, and [Pauses] spares the next decisions that read.
+//
 // All exported types are safe for concurrent use. A lookup waits only for a change of its own
 // tenant, or of the set of tenants. The package starts no goroutines.
 package near

@@ -72,7 +72,7 @@ func (s *Store) victim(spared *tenant) *tenant {
 	victim, lowest := s.list[0], math.Inf(1)
 	for range candidates {
 		t := s.list[rand.N(len(s.list))]
-		if t == spared && t.size() <= usual {
+		if t == spared && t.size() <= max(usual, MinSize) {
 			continue
 		}
 		if value := float64(t.calls.Load()) / float64(max(t.size(), usual)); value < lowest {

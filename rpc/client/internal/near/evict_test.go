@@ -33,8 +33,7 @@ func (c *crowd) read(tenant int, entries ...entry) (isLocal bool) {
 	view := c.View(0, name, Instant{})
 	view.CountCall()
 	missing := slices.DeleteFunc(entries, func(e entry) bool {
-		fields, _ := view.Fields(e.kind, e.key)
-		return fields != ""
+		return fieldsOf(view, e.kind, e.key) != ""
 	})
 	for _, e := range missing {
 		c.shelf.Keep(Key{0, name, e.kind, e.key}, result(crowdValues[e.kind]), Instant{})

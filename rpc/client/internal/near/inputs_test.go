@@ -65,8 +65,7 @@ func (s *Shelf) pass(d time.Duration) {
 func (s *Store) cost(key string) decision.Fields {
 	view := s.View(0, "t", s.Now())
 	view.CountCall()
-	fields, _ := view.Fields(costs, key)
-	return fields
+	return fieldsOf(view, costs, key)
 }
 
 // A change shows after its drop, and without one after a minute.

@@ -56,10 +56,10 @@ func (s *Shelf) Keep(k Key, m *tenantryv1.SessionResult, sent Instant) {
 
 	// The result supersedes the copies in other spellings, unless they are the same.
 	for _, t := range f.tenants {
-		delete(s.vacancies, place{t, node}) // the value on its way may be older than this one
 		if !isAbsent {
 			s.store.doubtAbsence(t, node)
 		}
+		var deleted []string
 		for n, key := range t.spellings(node) {
 			e := entry{k.Kind, key}
 			i := t.table.index(e)
@@ -69,13 +69,19 @@ func (s *Shelf) Keep(k Key, m *tenantryv1.SessionResult, sent Instant) {
 			isSame := mayKeep && t.table.at(i).part(valuePart) == c.part(valuePart)
 			if !isSame || n >= maxSpellings-1 {
 				s.store.remove(t, e)
+				deleted = append(deleted, key)
 			}
+		}
+		if mayKeep {
+			delete(s.vacancies, place{t, node})
+		} else {
+			s.vacancies.noteAnswer(place{t, node}, deleted, m.GetDigest())
 		}
 	}
 	caller := name{k.Scope, k.Tenant}
 	if !mayKeep {
 		if t := s.store.find(caller); t != nil { // it may be on another shelf
-			delete(t.shelf.vacancies, place{t, node})
+			t.shelf.vacancies.noteAnswer(place{t, node}, nil, m.GetDigest())
 			s.store.remove(t, asked)
 			s.store.doubtAbsence(t, asked)
 		}
@@ -136,17 +142,18 @@ func (s *Shelf) dropEntry(t *tenant, m *tenantryv1.SessionDrop) {
 		return t.table.index(entry{node.kind, key}) < 0
 	})
 	s.store.stats.Drops += uint64(len(keys))
-	deleted := s.vacancies.take(place{t, node})
-	if len(keys) == 0 {
-		keys = deleted
+	v := s.vacancies.take(place{t, node})
+	if len(keys) > 0 {
+		v = vacancy{keys: keys}
 	}
-	for _, key := range keys {
+	for _, key := range v.keys {
 		e := entry{node.kind, key}
-		if c, ok := newRecord(e, node.key, m.GetReplacement(), s.Lease().Since); ok {
+		c, ok := newRecord(e, node.key, m.GetReplacement(), s.Lease().Since)
+		if ok && v.admits(c.digest) {
 			s.store.put(t, c)
 		} else {
 			s.store.remove(t, e)
-			s.vacancies.add(place{t, node}, keys)
+			s.vacancies.add(place{t, node}, v)
 		}
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"pgregory.net/rapid"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 )
 
 func result(value string) *tenantryv1.SessionResult {
@@ -33,6 +34,13 @@ func leased(s *Store, since Instant) *Shelf {
 	shelf := s.NewShelf()
 	shelf.Renew(&Lease{SessionPong: &tenantryv1.SessionPong{LeaseMs: 1000}, Since: since})
 	return shelf
+}
+
+func fieldsOf(view View, kind, key string) decision.Fields {
+	copies := view.Hold()
+	defer copies.Release()
+	d, _, _ := copies.Input(decision.Input{Kind: kind, Key: key})
+	return d.Fields
 }
 
 func TestEitherClockEndsTheLease(t *testing.T) {
@@ -167,7 +175,7 @@ func TestLookupsBesideChanges(t *testing.T) {
 				view := s.View(0, hot.Tenant, now)
 				var got struct{ Cost int64 }
 				err := json.Unmarshal(view.Read(hot.Kind, hot.Key).GetValue(), &got)
-				if fields, _ := view.Fields(hot.Kind, hot.Key); fields == "" || got.Cost < least {
+				if fields := fieldsOf(view, hot.Kind, hot.Key); fields == "" || got.Cost < least {
 					t.Errorf("after change %d: %q, %v, %v", least, fields, got, err)
 					return
 				}
@@ -184,6 +192,32 @@ func TestLookupsBesideChanges(t *testing.T) {
 		latest.Store(i + 1)
 	}
 	running.Wait()
+}
+
+func TestDropWaitsForAMoment(t *testing.T) {
+	s, now := NewStore(1<<20), Instant{}
+	shelf, k := leased(s, now), Key{Tenant: "t", Kind: "credit-config", Key: "run"}
+	shelf.Keep(k, result(`{"cost":0}`), now)
+	view := s.View(0, k.Tenant, now)
+	copies := view.Hold()
+	var isDropped atomic.Bool
+	var running sync.WaitGroup
+	running.Go(func() {
+		shelf.Drop(&tenantryv1.SessionDrop{Tenant: k.Tenant, Kind: k.Kind, Key: k.Key})
+		isDropped.Store(true)
+	})
+	for !isDropped.Load() && view.tenant.mu.TryRLock() { // it fails once the drop waits
+		view.tenant.mu.RUnlock()
+		runtime.Gosched()
+	}
+	if _, _, ok := copies.Input(decision.Input{Kind: k.Kind, Key: k.Key}); !ok {
+		t.Error("a drop has changed the copies of a moment")
+	}
+	copies.Release()
+	running.Wait()
+	if fieldsOf(view, k.Kind, k.Key) != "" {
+		t.Error("the copy outlives its drop")
+	}
 }
 
 func TestSpellingsAreBounded(t *testing.T) {

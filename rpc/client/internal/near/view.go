@@ -34,18 +34,54 @@ func (v View) CountCall() {
 	}
 }
 
-// Fields returns the fields of a fresh copy, and its age. They are empty without one, and if the
-// copy has none: then [View.Read] has the answer. They share memory with many other copies, so
-// clone the texts that outlive a call.
-func (v View) Fields(kind, key string) (decision.Fields, time.Duration) {
-	if v.tenant == nil {
-		return "", 0
-	}
-	v.tenant.mu.RLock()
-	defer v.tenant.mu.RUnlock()
-	return v.tenant.table.fields(entry{kind, key}, v.now)
+// Moment is a view that no event of the session changes. The node keeps the copies of each moment
+// consistent, so a decision takes all its inputs from one.
+type Moment struct {
+	tenant *tenant // nil: empty
+	now    Instant
 }
 
+// Hold stops the changes of the tenant until [Moment.Release]. Until then, the caller must not
+// wait, or use the store in another way.
+func (v View) Hold() Moment {
+	if v.tenant == nil {
+		return Moment{}
+	}
+	v.tenant.mu.RLock()
+	return Moment{v.tenant, v.now}
+}
+
+// Release ends the moment.
+func (m Moment) Release() {
+	if m.tenant != nil {
+		m.tenant.mu.RUnlock()
+	}
+}
+
+// Input returns the document of a fresh copy, and its age. Its fields are [Absent] if the item does
+// not exist. They share memory with many other copies, so clone the texts that outlive a call.
+func (m Moment) Input(in decision.Input) (_ decision.Document, age time.Duration, ok bool) {
+	if m.tenant == nil {
+		return decision.Document{}, 0, false
+	}
+	t, e := &m.tenant.table, entry{in.Kind, in.Key}
+	if fields, age := t.fields(e, m.now); fields != "" {
+		return decision.Document{Fields: fields}, age, true
+	}
+	i := t.index(e)
+	if i < 0 {
+		return decision.Document{}, 0, false
+	}
+	// A document with an unusable part has no fields, but that part may not matter.
+	age, counts := t.head(i).term().age(m.now)
+	if !counts {
+		return decision.Document{}, 0, false
+	}
+	return decision.Document{JSON: t.at(i).bytes(valuePart)}, age, true
+}
+
+// fields returns the fields of a fresh copy, and its age. They are empty without one, and if the
+// copy has none.
 func (t *table) fields(e entry, now Instant) (decision.Fields, time.Duration) {
 	if i, h, fields := t.find(e); i >= 0 {
 		if age, counts := h.term().age(now); counts {
@@ -64,7 +100,7 @@ func (t *table) fields(e entry, now Instant) (decision.Fields, time.Duration) {
 
 var errNoFields = errors.New("an input has no fields")
 
-// Allows answers a question with yes or no, if each needed input has [View.Fields].
+// Allows answers a question with yes or no, if each needed input has fields.
 func (v View) Allows(q *decision.Question) (allowed, isDecided bool) {
 	if v.tenant == nil {
 		return false, false
