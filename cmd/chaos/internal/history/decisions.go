@@ -1,5 +1,7 @@
 package history
 
+import "cmp"
+
 // The number of a commit also determines its meaning for decisions. Costs and balances are the
 // number itself.
 
@@ -27,6 +29,8 @@ type Decision struct {
 	Plan int32
 	// Quantity multiplies the cost; 0 means none.
 	Quantity uint32
+	// InScene marks one of the extra decisions around commits that widen and narrow at once.
+	InScene bool
 
 	Allowed bool
 	// Reasons are the codes of the reasons.
@@ -34,6 +38,12 @@ type Decision struct {
 	// CostNumber and BalanceNumber are the answered amounts; 0 without one. CostNumber is
 	// the cost of one unit.
 	CostNumber, BalanceNumber uint32
+}
+
+// Covers reports whether a balance covers the whole quantity of a cost.
+func (d *Decision) Covers(balance Commit, cost uint32) bool {
+	total := uint64(cost) * uint64(cmp.Or(d.Quantity, 1))
+	return (d.SaaS && balance.Unlimited()) || uint64(balance.Number) >= total
 }
 
 // AddDecision returns the number of a decision for [Read.Decision].

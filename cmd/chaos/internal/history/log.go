@@ -44,6 +44,7 @@ type Log struct {
 
 	mu        sync.Mutex
 	owners    []int32 // items of the commits, by number - 1
+	announced []Time  // see FirstEvent; by transaction - 1
 	faults    []Fault
 	outages   []outage
 	waits     []wait
@@ -142,20 +143,8 @@ func (l *Log) Commit(item int, version uint64, absent bool) (c Commit, index int
 
 // CommitLate is like Commit for a state that reads see later. They see commits in order.
 func (l *Log) CommitLate(item int, version uint64, absent bool, d Delays) (c Commit, index int) {
-	c = l.Draft(item, version, absent)
-	i := l.Items[item]
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	var last Commit
-	if len(i.commits) > 0 {
-		last = i.commits[len(i.commits)-1]
-	}
-	c.Begun = l.Now() // while nobody can read the item
-	c.At = max(c.Begun+d.Transaction, last.At)
-	c.Visible = max(c.At+d.Lag, last.Visible)
-	c.Settled = max(c.Visible, d.CacheUntil)
-	i.commits = append(i.commits, c)
-	return c, len(i.commits) - 1
+	made := l.CommitTogether([]Change{{Item: item, Commit: l.Draft(item, version, absent)}}, d)
+	return made[0].Commit, made[0].Index
 }
 
 // Draft returns a state of an item with the next number. No answer may have it before its commit;
@@ -164,7 +153,9 @@ func (l *Log) Draft(item int, version uint64, absent bool) Commit {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.owners = append(l.owners, int32(item))
-	return Commit{Number: uint32(len(l.owners)), Version: version, Absent: absent, Acked: Never}
+	return Commit{
+		Number: uint32(len(l.owners)), Version: version, Absent: absent, Acked: Never, FirstRead: Never,
+	}
 }
 
 // Find returns the item of a commit.
@@ -199,6 +190,7 @@ func (l *Log) PublishAcked(item int, e Event) {
 	defer i.mu.Unlock()
 	c := &i.commits[e.Commit]
 	c.Acked = min(c.Acked, e.Acked)
+	l.noteEvent(c.Transaction, e.Returned)
 	for k := range i.events {
 		if old := &i.events[k]; old.Commit == e.Commit && old.First == e.First {
 			old.Acked, old.Returned = e.Acked, e.Returned
@@ -311,7 +303,7 @@ const LongWait = time.Second
 type wait struct{ start, end Time }
 
 // OriginSlow records that a node has been without a response of the origin for so long that a read
-// may time out. That needs no fault: a lock or a busy machine is enough.
+// may time out. That needs no fault: a lock, a busy machine, or the node's own queue is enough.
 func (l *Log) OriginSlow(waited time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -50,6 +50,22 @@ type Commit struct {
 	// SQL means that PostgreSQL got COMMIT after Begun, and answered before At. All other times equal
 	// At, which is Never until then. After [Log.Restored], two commits have the same Number.
 	SQL bool
+	// Transaction is the same for the commits that the origin made at one instant. It starts at 1.
+	Transaction uint32
+	// RolledBack means that only an event carried the state. The state before it follows at once, with
+	// its old Number.
+	RolledBack bool
+	// FirstRead is when an HTTP origin first showed the state to a request without a validator; Never
+	// until then.
+	FirstRead Time
+}
+
+// Since returns the earliest time at which the commit may have taken effect.
+func (c Commit) Since() Time {
+	if c.SQL {
+		return c.Begun
+	}
+	return c.At
 }
 
 // Late reports whether a read that follows the commit's event may return an older state.
@@ -101,11 +117,24 @@ func (i *Item) Current() Commit { return i.Shown(Never - 1) }
 func (i *Item) Shown(at Time) Commit {
 	i.mu.Lock()
 	defer i.mu.Unlock()
+	return *i.shown(at)
+}
+
+// ShowFirst is like Shown for a reader who may have no earlier state. See [Commit.FirstRead].
+func (i *Item) ShowFirst(at Time) Commit {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	c := i.shown(at)
+	c.FirstRead = min(c.FirstRead, at)
+	return *c
+}
+
+func (i *Item) shown(at Time) *Commit {
 	n := len(i.commits) - 1
 	for n > 0 && i.commits[n].Visible > at {
 		n--
 	}
-	return i.commits[n]
+	return &i.commits[n]
 }
 
 // View calls see with the recorded commits and events. It must not keep the slices.
@@ -280,8 +309,8 @@ func (r *Read) IsCurrent() bool { return r.Current || r.SaysCurrent }
 // Answered reports whether the answer is a value or an absence.
 func (r *Read) Answered() bool { return r.Result == Value || r.Result == Absent }
 
-// IndexIn returns the index of the answered commit, or -1. If a failover brought it back before the
-// answer, that is the index of its return.
+// IndexIn returns the index of the answered commit, or -1. If a failover or a rollback brought it
+// back before the answer, that is the index of its return.
 func (r *Read) IndexIn(commits []Commit) int {
 	index := -1
 	for i := range commits {

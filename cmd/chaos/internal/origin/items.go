@@ -250,6 +250,12 @@ func (o *Origin) Event(index int, c history.Commit, a Announcement) (channel, me
 	return ChannelOf(i.tenant, topic), fmt.Sprintf(`{%s,"data":{%s}}`, head, data)
 }
 
+// Filler returns the channel and the message of an event about one of a few keys that nobody reads.
+func Filler(tenant string, n int) (channel, message string) {
+	const format = `{"tenantId":%q,"data":{"operationCode":"filler%d"}}`
+	return Channel(tenant), fmt.Sprintf(format, tenant, n%25)
+}
+
 // ChannelOf returns the channel of a topic of a tenant.
 func ChannelOf(tenant, topic string) string { return "crm:" + tenant + ":" + topic }
 

@@ -232,7 +232,8 @@ func (o *Origin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	at, cached := o.storage.Load().cachedAt(o.log.Now(), r.RequestURI)
-	body, next := snapshot{o, at}.lookup(path, r.URL.RawQuery)
+	isFirst := r.Header.Get("If-None-Match") == ""
+	body, next := snapshot{o, at, isFirst}.lookup(path, r.URL.RawQuery)
 	if list {
 		o.noteList(r, body, next)
 	}
@@ -324,6 +325,8 @@ func answer(w http.ResponseWriter, r *http.Request, f Fault, body string) {
 type snapshot struct {
 	*Origin
 	at history.Time
+	// isFirst means that the reader may have no earlier state.
+	isFirst bool
 }
 
 // lookup returns the document of a path, or an empty one, and the next page of a list.
@@ -353,7 +356,11 @@ func (o snapshot) document(tenant string, f *family, v *view, key string) string
 	if !ok {
 		return ""
 	}
-	if c := o.log.Items[index].Shown(o.at); !c.Absent {
+	show := o.log.Items[index].Shown
+	if o.isFirst {
+		show = o.log.Items[index].ShowFirst
+	}
+	if c := show(o.at); !c.Absent {
 		return v.render(&o.items[index], c)
 	}
 	return ""

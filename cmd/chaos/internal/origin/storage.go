@@ -44,17 +44,38 @@ func (o *Origin) Storage() Storage { return *o.storage.Load() }
 
 // Commit commits the next state of an item.
 func (o *Origin) Commit(item int, absent bool) (c history.Commit, index int) {
-	s, version := o.storage.Load(), uint64(0)
+	made := o.CommitTogether([]history.Change{{Item: item, Commit: o.log.Draft(item, 0, absent)}})
+	return made[0].Commit, made[0].Index
+}
+
+// CommitTogether gives drafts their versions, and commits them at one instant.
+func (o *Origin) CommitTogether(drafts []history.Change) []history.Change {
+	s := o.storage.Load()
+	drafts = slices.Clone(drafts)
+	for i := range drafts {
+		drafts[i].Version = o.versionOf(s, drafts[i].Item)
+	}
+	return o.log.CommitTogether(drafts, history.Delays{
+		Transaction: rand.N(s.Transaction+1) + s.Rollback,
+		Lag:         max(rand.N(s.Lag+1), s.StandsUntil-o.log.Now()),
+		CacheUntil:  s.CacheUntil,
+	})
+}
+
+// RollBack gives a draft its version, and calls [history.Log.RollBack].
+func (o *Origin) RollBack(draft history.Change) (_ history.Change, ok bool) {
+	draft.Version = o.versionOf(new(Storage), draft.Item)
+	return o.log.RollBack(draft)
+}
+
+// versionOf returns the version of an item's next state.
+func (o *Origin) versionOf(s *Storage, item int) (version uint64) {
 	if o.items[item].versioned {
 		o.log.Items[item].View(func(commits []history.Commit, events []history.Event) {
 			version = s.nextVersion(o.log.Now(), commits, events)
 		})
 	}
-	return o.log.CommitLate(item, version, absent, history.Delays{
-		Transaction: rand.N(s.Transaction+1) + s.Rollback,
-		Lag:         max(rand.N(s.Lag+1), s.StandsUntil-o.log.Now()),
-		CacheUntil:  s.CacheUntil,
-	})
+	return version
 }
 
 func (s *Storage) nextVersion(now history.Time, commits []history.Commit,

@@ -104,6 +104,8 @@ type Transaction struct {
 	Items []int
 	// Deletes deletes them.
 	Deletes bool
+	// Drafts has the next states of some items, without versions. The others get any.
+	Drafts map[int]history.Commit
 	// EndsIn keeps the deleted rows, and lets them end after this time. Write waits for it.
 	EndsIn time.Duration
 	// Before and After are statements around the changes.
@@ -123,6 +125,33 @@ func (t *Tables) Write(ctx context.Context, w Transaction) {
 	w.Items = t.claim(w.Items)
 	defer t.release(w.Items)
 	t.perform(ctx, w, t.statements)
+}
+
+// WriteInOrder commits drafts in one transaction. It changes their rows in order, with some
+// [Ballast] after the first.
+func (t *Tables) WriteInOrder(ctx context.Context, drafts []history.Change, ballast int) {
+	w := Transaction{Drafts: make(map[int]history.Commit)}
+	for _, c := range drafts {
+		w.Items = append(w.Items, c.Item)
+		w.Drafts[c.Item] = c.Commit
+	}
+	t.writing.RLock()
+	defer t.writing.RUnlock()
+	w.Items = t.claim(w.Items)
+	defer t.release(w.Items)
+	t.perform(ctx, w, func(commits map[int]history.Commit, end time.Time) *pgx.Batch {
+		batch := new(pgx.Batch)
+		for i, item := range w.Items {
+			one := t.statements(map[int]history.Commit{item: commits[item]}, end)
+			batch.QueuedQueries = append(batch.QueuedQueries, one.QueuedQueries...)
+			if i == 0 && ballast > 0 {
+				for statement := range strings.SplitSeq(Ballast(ballast), ";") {
+					batch.Queue(statement)
+				}
+			}
+		}
+		return batch
+	})
 }
 
 // Visit updates only a column of an item's row that no kind depends on.
@@ -232,7 +261,12 @@ func (t *Tables) perform(ctx context.Context, w Transaction,
 		if version != 0 {
 			version++
 		}
-		commits[item] = log.Draft(item, version, w.Deletes)
+		c, ok := w.Drafts[item]
+		if !ok {
+			c = log.Draft(item, 0, w.Deletes)
+		}
+		c.Version = version
+		commits[item] = c
 	}
 	var end time.Time
 	if w.EndsIn > 0 {
