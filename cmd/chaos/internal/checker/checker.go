@@ -36,6 +36,8 @@ const (
 	RuleGrant       Rule = "grant"       // a confirmed no that misses an earlier commit
 	RuleBothSides   Rule = "both-sides"  // a yes that only an event supports, and the origin does not
 	RuleRollback    Rule = "rollback"    // a FRESH role or user that the origin has not shown in time
+	RuleTorn        Rule = "torn"        // a FRESH yes that no single state of the origin gives
+	RuleEventOnly   Rule = "event-only"  // a yes from a rolled-back, replayed, or early event
 
 	RuleOtherDefinition  Rule = "other-definition"  // not as the asked node defines the kind
 	RuleOldDefinition    Rule = "old-definition"    // a copy, though no node defines its kind so
@@ -45,7 +47,8 @@ const (
 // Violation is an answer that breaks a rule.
 type Violation struct {
 	Rule Rule
-	Read history.Read
+	// Answer is the record of the history. Read is the same, or one input of its decision.
+	Answer, Read history.Read
 	// Commit is the index of the commit that the answer was compared with; -1 without one.
 	Commit int
 	// Late is the time beyond the limit, for rules that have one.
@@ -60,6 +63,8 @@ type Promise struct {
 	MaxOutage, Grace time.Duration
 	// Resync is the time in which a node can verify all of its entries.
 	Resync time.Duration
+	// Whole adds [RuleTorn] and [RuleEventOnly], which release 0.8.0 does not keep.
+	Whole bool
 }
 
 // Checker checks the reads of a history. It is not safe for concurrent use.
@@ -80,6 +85,14 @@ func New(log *history.Log, p Promise) *Checker {
 // Check returns the rule that a read breaks, or nil. Call it when the history is complete up to
 // the end of the read minus the bound.
 func (c *Checker) Check(r *history.Read) *Violation {
+	v := c.check(r)
+	if v != nil {
+		v.Answer = *r
+	}
+	return v
+}
+
+func (c *Checker) check(r *history.Read) *Violation {
 	tenant := c.log.ItemOf(r).Tenant
 	if _, ok := c.activated[tenant]; !ok && r.Answered() {
 		c.activated[tenant] = r.Done
@@ -125,7 +138,7 @@ func (c *Checker) Check(r *history.Read) *Violation {
 func (c *Checker) checkWithoutState(r *history.Read) (v *Violation) {
 	guess := *r
 	for _, guess.State = range []history.State{history.Stale, history.Provisional, history.Fresh} {
-		v = c.Check(&guess)
+		v = c.check(&guess)
 		if v == nil {
 			return nil
 		}

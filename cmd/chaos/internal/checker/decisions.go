@@ -24,14 +24,19 @@ func (c *Checker) checkDecision(r *history.Read) *Violation {
 	if !d.SkipCredits {
 		v = cmp.Or(v, d.checkAmount(d.Cost, d.CostNumber), d.checkBalance())
 	}
-	if v == nil && d.Allowed && r.State == history.Provisional {
+	switch {
+	case v != nil, !d.Allowed, r.State == history.Stale:
+		return v
+	case c.Whole:
+		return d.checkWhole()
+	case r.State == history.Provisional:
 		return d.checkOriginSide()
 	}
-	return v
+	return nil
 }
 
-// checkOriginSide checks that the origin would say yes too. A PROVISIONAL yes may rest on an event
-// alone only until the node has asked the origin.
+// checkOriginSide checks that the origin would say yes too, for nodes without [Promise.Whole].
+// Their PROVISIONAL yes may rest on an event alone until they have asked the origin.
 func (d *decision) checkOriginSide() *Violation {
 	permits := func(c history.Commit) bool { return !c.Absent && c.Permits() }
 	v := cmp.Or(d.checkSupport(d.Role, permits),
@@ -48,10 +53,10 @@ func (d *decision) checkOriginSide() *Violation {
 		if c.Absent {
 			return d.SaaS
 		}
-		return d.covers(history.Commit{Number: d.BalanceNumber}, c.Number)
+		return d.Covers(history.Commit{Number: d.BalanceNumber}, c.Number)
 	}))
 	return cmp.Or(v, d.checkSupport(d.Balance, func(c history.Commit) bool {
-		return d.CostNumber == 0 || (!c.Absent && d.covers(c, d.CostNumber))
+		return d.CostNumber == 0 || (!c.Absent && d.Covers(c, d.CostNumber))
 	}))
 }
 

@@ -29,10 +29,24 @@
 // In a dispute, a yes needs a state of the origin that allows it too. A no may follow from either
 // side. The event of a role or a user is FRESH without the origin only for max_lag and the bound.
 //
+// With [Promise.Whole], each input of a FRESH or PROVISIONAL yes needs a witness: a state that
+// allows it, that the origin had committed before the answer, and that is recent enough by these
+// rules. A price needs a witness of the balance that covers it. For a FRESH yes, witnesses of the
+// user, the role, the plan, and the price must also have been current at one instant. A witness x
+// that ended before a witness y began still holds together with it if
+//
+//   - x came back with the same value, and the node may have missed both changes,
+//   - Redis acknowledged the end of x more than 2 s after the commit of y, or never,
+//   - a late origin may have shown x after its end, and no version told the node, or
+//   - a request without a validator read y before the first event of its transaction, and before
+//     the end of x was announced.
+//
+// Only the first applies to PostgreSQL. The 2 s are at most half of the bound.
+//
 // With origin.max_outage, an expired critical entry may be PROVISIONAL while the origin fails. It
 // must keep the same promise, with a TTL that is longer by max_outage. Without PostgreSQL, that
-// ends within the bound. The origin also fails if a node has measurably waited for it: see
-// [history.Log.OriginSlow].
+// ends within the bound. The origin also fails if a node has measurably waited for it, or has
+// counted a read that failed in its own queue: see [history.Log.OriginSlow].
 //
 // With coherence.grace, any value or absence may be PROVISIONAL while the origin fails, unless
 //

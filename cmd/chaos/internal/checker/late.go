@@ -106,7 +106,7 @@ func (a *answer) mayBeUncontested(wait time.Duration) bool {
 // rollback checks that the event of a role or a user does not stay FRESH without the origin.
 func rollback(a *answer) (Rule, time.Duration) {
 	isChecked := a.MaxLag > 0 && (a.kind.Name == "role" || a.kind.Name == "user-status")
-	isHidden := a.commit.Late() && a.commit.Visible > a.Done
+	isHidden := a.commit.RolledBack || (a.commit.Late() && a.commit.Visible > a.Done)
 	if !isChecked || a.State != history.Fresh || !isHidden || a.commit.Absent {
 		return "", 0
 	}

@@ -40,10 +40,12 @@ func (c *Checker) newAnswer(r *history.Read, commits []history.Commit, events []
 	if r.Decision != 0 { // all inputs count as critical
 		a.kind.Critical, a.kind.MaxStale = true, c.log.Kinds[0].MaxStale
 	}
+	a.restored = a.commit.RolledBack // its version was never at the origin
 	for i, later := range commits[index+1:] {
 		a.announced = min(a.announced, later.Acked)
-		fell := !later.SQL && later.Version < commits[index+i].Version // a node knows its database
-		a.restored = a.restored || (fell && later.Begun <= r.Done)
+		earlier := &commits[index+i]
+		fell := !later.SQL && later.Version < earlier.Version // a node knows its database
+		a.restored = a.restored || (fell && !earlier.RolledBack && later.Begun <= r.Done)
 	}
 	if r.After != 0 {
 		a.after = slices.IndexFunc(commits, func(c history.Commit) bool { return c.Number == r.After })
@@ -101,9 +103,13 @@ func (a *answer) announcedAgain() bool {
 }
 
 // confirmation checks that PROVISIONAL ends. Without a fault, the origin confirms the last event
-// long before twice the bound. If it contradicts the event, the node waits for max_lag.
+// long before twice the bound. If it contradicts the event, the node waits for max_lag. A
+// rolled-back version stays in dispute until the next event.
 func confirmation(a *answer) (Rule, time.Duration) {
 	if a.State != history.Provisional || a.mayOutlast() || a.mayUseGrace() {
+		return "", 0
+	}
+	if a.commit.RolledBack && a.commit.Version != 0 && a.announced == history.Never {
 		return "", 0
 	}
 	last := history.Time(0)

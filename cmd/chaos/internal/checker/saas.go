@@ -1,28 +1,18 @@
 package checker
 
-import (
-	"cmp"
-
-	"github.com/tenantry/tenantry/cmd/chaos/internal/history"
-)
+import "github.com/tenantry/tenantry/cmd/chaos/internal/history"
 
 // consistentUnderSaaS is [decision.consistent] for the preset saas. An operation without a cost is
 // free, and an unknown user has no account.
 func (d *decision) consistentUnderSaaS() bool {
 	pays := !d.SkipCredits && d.CostNumber != 0
 	hasBalance := d.BalanceNumber != 0
-	isShort := hasBalance && !d.covers(history.Commit{Number: d.BalanceNumber}, d.CostNumber)
+	isShort := hasBalance && !d.Covers(history.Commit{Number: d.BalanceNumber}, d.CostNumber)
 	return d.Allowed == (len(d.Reasons) == 0) &&
 		!d.says("operation_not_configured") &&
 		(!hasBalance || !d.says("user_unknown")) &&
 		d.says("balance_unknown") == (pays && !hasBalance) &&
 		d.says("credits_insufficient") == (pays && isShort)
-}
-
-// covers reports whether a balance covers the whole quantity of a cost.
-func (d *decision) covers(balance history.Commit, cost uint32) bool {
-	total := uint64(cost) * uint64(cmp.Or(d.Quantity, 1))
-	return (d.SaaS && balance.Unlimited()) || uint64(balance.Number) >= total
 }
 
 // checkBalance checks the balance. Under the preset saas, a free operation may leave it out, and an
