@@ -172,7 +172,11 @@ func (o *badDayOptions) play(ctx context.Context, r *dayRun, dir string) (*engin
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	return engine.Execute(ctx, day.Scenario(r.name), s)
+	report, err := engine.Execute(ctx, day.Scenario(r.name), s)
+	if err != nil {
+		return nil, err
+	}
+	return report, report.SaveViolations(o.keep)
 }
 
 // printDetails prints the violations of a run, and its timeline on request.
@@ -180,6 +184,9 @@ func (r *dayRun) printDetails(out io.Writer, timeline bool) error {
 	fmt.Fprintf(out, "%s: %s; %.0f s, %d events, failures %v, violations %v\n%s", r.name, r.what,
 		r.report.Seconds, r.report.Events, r.report.Failures, r.report.Violations,
 		strings.Join(r.report.Histories, ""))
+	if file := r.report.ViolationsFile; file != "" {
+		fmt.Fprintln(out, "all violations are in", file)
+	}
 	if !timeline {
 		return nil
 	}

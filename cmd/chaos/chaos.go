@@ -21,7 +21,8 @@ events, reads, and injects faults. Checks every answer against the data of the o
 
 Exit status 1 if an answer broke the promise, or if too few answers were fresh. In a cluster
 also if a running node did not answer a read while the origin worked. The output has the seed
-and the shortest history of a violation. Exit status 2 if the run itself failed.
+and the shortest history of a violation, and names a file with all of them. Exit status 2 if the run
+itself failed.
 
 Nodes have tokens, TLS for clients and between nodes, and encrypted gossip, unless you add
 --plaintext. After the last fault, all must become ready, reach each other, and report nothing as
@@ -37,6 +38,10 @@ status 1 also if a protocol had none.
 With three or more nodes, a few tenants get many decisions and reads. Exit status 1 also if hot
 caches gave too few of the decisions, or of the plain reads. For nodes without a hot cache, set
 --hot-decisions and --hot-reads to 0.
+
+--scenes adds tenants whose commits widen and narrow a right at once, and whose events are rolled
+back or replayed. A fresh yes must then hold in one state of the origin, and no yes may rest on an
+event alone. With --origin postgres, such events need --topics.
 
 With --for 0, each fault occurs once. kinds-restart and kinds-reload occur only if you name them.
 
@@ -67,7 +72,7 @@ With --redis none, the nodes are replicas, and the libraries reach them through 
   chaos --nodes 3 --origin postgres --redis none --confirm-no`,
 		flags: "for hold quiet hot faults fresh overlap resyncs redis decisions libraries saas " +
 			"origin postgres-bin pgbouncer settle only-promise more-faults current confirm-no ends " +
-			"null-tenants poll relaxed-proofs busy-wallets grace hot-decisions hot-reads",
+			"null-tenants poll relaxed-proofs busy-wallets grace hot-decisions hot-reads scenes topics",
 		nodes: []int{1}, tenants: []int{1000},
 		settings: func(s *engine.Settings) {
 			s.Calm, s.For, s.Hold, s.Quiet = false, 10*time.Minute, 6*time.Second, 14*time.Second

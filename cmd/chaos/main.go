@@ -98,6 +98,9 @@ func (c *command) cobra() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := report.SaveViolations(o.keep); err != nil {
+				return err
+			}
 			if o.output == "json" {
 				e := json.NewEncoder(cmd.OutOrStdout())
 				e.SetIndent("", "  ")
@@ -149,7 +152,7 @@ func addFlags(f *pflag.FlagSet, s *engine.Settings, o *options) {
 	f.DurationVar(&s.Heal, "heal", s.Heal, "longest time until the cluster is healthy in the end")
 	f.StringVar(&s.RedisServer, "redis-server", s.RedisServer, "binary of Redis or Valkey")
 	f.StringVar(&s.Binary, "binary", "bin/tenantry", "path of the node's binary")
-	f.StringVar(&o.keep, "keep", "", "folder for configurations and logs (default: a temporary one)")
+	f.StringVar(&o.keep, "keep", "", "folder for configurations, logs, and violations")
 	f.StringVarP(&o.output, "output", "o", "text", "text or json")
 }
 
@@ -168,11 +171,15 @@ func addSpecialFlags(f *pflag.FlagSet, s *engine.Settings) {
 	f.Float64Var(&s.Libraries, "libraries", s.Libraries,
 		"calls per second through the Go and TypeScript libraries, in addition; needs Node.js")
 	f.IntVar(&s.Current, "current", s.Current, "percentage of changes that current requests follow")
+	f.IntVar(&s.Scenes, "scenes", s.Scenes,
+		"further tenants whose commits widen and narrow at once, with rolled-back and replayed events")
 	f.IntVar(&s.BusyWallets, "busy-wallets", 0, "balances with a debit every 25 ms and slow reads")
 	f.DurationVar(&s.Grace, "grace", s.Grace, "coherence.grace of the nodes; --max-stale limits it")
 	f.BoolVar(&s.ConfirmNo, "confirm-no", false, "decisions.confirm_no of the nodes")
 	f.BoolVar(&s.Ends, "ends", false, "let rows of PostgreSQL end at times")
 	f.BoolVar(&s.NullTenants, "null-tenants", false, "let some rows of PostgreSQL concern all tenants")
+	f.BoolVar(&s.Topics, "topics", false,
+		"let kinds of PostgreSQL follow events too, so that scenes can publish wrong ones")
 	f.DurationVar(&s.Poll, "poll", s.Poll, "origin.postgres.poll of the nodes")
 	f.BoolVar(&s.RelaxedProofs, "relaxed-proofs", s.RelaxedProofs,
 		"origin.postgres.relaxed_proofs of the nodes")
@@ -247,6 +254,9 @@ func (c *command) validate(s *engine.Settings, o options) error {
 	if len(o.tenants) == 0 || slices.Min(o.tenants) < 1 || s.Items < 1 {
 		return errors.New("--tenants and --items must be at least 1")
 	}
+	if s.Scenes < 0 {
+		return errors.New("--scenes must be at least 0")
+	}
 	if modes := testbed.RedisModes(); !slices.Contains(modes, s.Redis) {
 		return fmt.Errorf("--redis must be one of %s", strings.Join(modes, ", "))
 	}
@@ -270,6 +280,8 @@ func validateOrigin(s *engine.Settings) error {
 	case !isPostgres && (s.Ends || s.NullTenants || s.PostgresBin+s.PgBouncer != ""):
 		return errors.New("--ends, --null-tenants, --postgres-bin, and --pgbouncer " +
 			"need --origin postgres")
+	case s.Topics && (!isPostgres || s.Redis == testbed.NoRedis):
+		return errors.New("--topics needs --origin postgres, and a Redis")
 	case !isPostgres && s.Redis == testbed.NoRedis:
 		return errors.New("--redis none needs --origin postgres")
 	case isPostgres && (s.SaaS || !s.LiveBalances):

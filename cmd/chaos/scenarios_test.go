@@ -163,6 +163,7 @@ func TestWrongArguments(t *testing.T) {
 		"handoff --tls --redis cluster": "standalone",
 		"secure --plaintext":            "works without --tls",
 		"--redis none":                  "needs --origin postgres",
+		"--topics":                      "needs --origin postgres",
 		"--origin mysql":                "http or postgres",
 		"--pgbouncer pgbouncer":         "need --origin postgres",
 		"--origin postgres --saas":      "without --saas", "--faults truncate": "origin-500",

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -89,6 +90,9 @@ type Load struct {
 	HotReads float64
 	// Libraries is the number of reads and decisions per second through the client libraries.
 	Libraries float64
+	// Scenes is the number of further tenants with commits that widen and narrow at once, and with
+	// rolled-back and replayed events. They need 3 Items.
+	Scenes int
 	// Current is the percentage of changes that requests for current answers follow at once.
 	Current int
 	// LiveBalances makes balances critical, as the preset crm-live does.
@@ -150,7 +154,7 @@ type Run struct {
 	checker    *checker.Checker
 	checked    int // reads
 	broken     map[checker.Rule]int
-	violations []*checker.Violation // the first ones
+	violations []*checker.Violation
 	stalls     stalls
 	full       []period // in which the machine had no idle time, once the run has ended
 	metrics    metrics
@@ -212,8 +216,8 @@ func (r *Run) start(ctx context.Context) (err error) {
 		return err
 	}
 	cfg := r.Config
-	cfg.Gateway = r.Current > 0
-	cfg.RESP = r.Copies > 0 || r.Decisions > 0 || r.hasHotTenants() || r.Current > 0
+	cfg.Gateway = r.Current > 0 || r.Scenes > 0
+	cfg.RESP = r.Copies > 0 || r.Decisions > 0 || r.hasHotTenants() || cfg.Gateway
 	cfg.View = r.replacesView()
 	cfg.Binary = cmp.Or(r.Previous, r.Binary)
 	r.Cluster, err = testbed.New(ctx, cfg, r.Log, r.Origin)
@@ -249,13 +253,14 @@ func newRun(sc *Scenario, s Settings, index, count int) *Run {
 	if s.Shape != nil {
 		r.Origin = origin.NewShaped(r.Log, s.Tenants, s.Shape)
 	} else {
-		r.Origin = origin.New(r.Log, s.Tenants, s.Items, s.SlowOrigin)
+		r.Origin = origin.New(r.Log, s.Tenants+s.Scenes, s.Items, s.SlowOrigin)
 		r.Origin.Paged = s.Paged
 	}
 	perResync := time.Second / time.Duration(cmp.Or(s.Resyncs, testbed.DefaultResyncs))
 	r.checker = checker.New(r.Log, checker.Promise{
 		Bound: s.Bound, MaxLag: s.MaxLag, MaxOutage: s.MaxOutage, Grace: s.Grace,
 		Resync: time.Duration(len(r.Log.Entries)) * perResync,
+		Whole:  s.Scenes > 0,
 	})
 	return r
 }
@@ -290,13 +295,17 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	g.Go(func() error { libraries.Run(ctx, r.Libraries); return nil })
 	g.Go(func() error { readers.AskCurrent(ctx, r.Seed, r.Current, libraries); return nil })
 	g.Go(func() error { r.writer().Run(ctx, r.Seed, time.Second); return nil })
+	g.Go(func() error {
+		readers.PlayScenes(ctx, r.Seed, r.writer(), r.sceneTenants(), libraries)
+		return nil
+	})
 	if r.hasCustomers() {
 		g.Go(func() error { readers.RunCustomers(ctx, r.Seed); return nil })
 	}
 	if r.MayRefuse {
 		g.Go(func() error { r.full = watchMachine(ctx, r.Log); return nil })
 	}
-	if r.hasHotTenants() || r.judgesLoad() || r.MayRefuse {
+	if r.hasHotTenants() || r.judgesLoad() || r.MayRefuse || r.mayStandIn() {
 		g.Go(func() error { r.samples.watch(ctx, r.Cluster, r.Log); return nil })
 	}
 	g.Go(func() error { r.stalls.watch(ctx, r.Log); return nil })
@@ -311,8 +320,15 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	g.Go(func() error { defer cancel(); return r.play(ctx) })
 	err = g.Wait()
 	r.check(history.Never)
+	if r.mayStandIn() && len(r.violations) > 0 {
+		r.samples.read(context.WithoutCancel(ctx), r.Cluster, r.Log)
+		r.checkAgain()
+	}
 	return err
 }
+
+// mayStandIn reports whether nodes may answer PROVISIONAL in place of the origin.
+func (r *Run) mayStandIn() bool { return r.Grace > 0 || r.MaxOutage > 0 }
 
 // hotShare is the percentage of reads that go to hot tenants. The percentage of changes is twice
 // as high.
@@ -339,12 +355,12 @@ func (r *Run) readers(perSecond float64) *workload.Readers {
 }
 
 func (r *Run) writer() *workload.Writer {
-	all := len(r.Log.Items)
+	all := len(r.Log.Items) / (r.Tenants + r.Scenes) * r.Tenants
 	hot := all / r.Tenants * r.Hot // the first ones
 	return &workload.Writer{
 		Log: r.Log, Origin: r.Origin, Publish: r.Cluster.Publish, PerSecond: r.Writes, MaxDelay: r.Bound,
 		Silent: !r.Calm && (r.For == 0 || r.TTL < r.For), Churn: r.Churn, Database: r.Cluster.Database,
-		Ends: r.Ends, Wallets: r.Origin.BusyWallets(min(r.BusyWallets, r.Tenants)),
+		Ends: r.Ends, Topics: r.Topics, Wallets: r.Origin.BusyWallets(min(r.BusyWallets, r.Tenants)),
 		Choose: func(random *rand.Rand) int {
 			if r.Copies+r.Libraries+r.HotReads > 0 && random.IntN(100) < copiedShare {
 				return random.IntN(all / r.Tenants * min(copiedTenants, r.Tenants))
@@ -357,9 +373,6 @@ func (r *Run) writer() *workload.Writer {
 	}
 }
 
-// maxViolations limits the violations of each rule that a run keeps.
-const maxViolations = 20
-
 // check checks the new reads that ended before a time. The history of later ones may be
 // incomplete.
 func (r *Run) check(before history.Time) {
@@ -368,12 +381,24 @@ func (r *Run) check(before history.Time) {
 			return
 		}
 		if v := r.checker.Check(&q); v != nil {
-			if r.broken[v.Rule]++; r.broken[v.Rule] <= maxViolations {
-				r.violations = append(r.violations, v)
-			}
+			r.broken[v.Rule]++
+			r.violations = append(r.violations, v)
 		}
 		r.checked++
 	}
+}
+
+// checkAgain drops the violations that later evidence explains. A full queue of a node shows only
+// in the next sample of its metrics.
+func (r *Run) checkAgain() {
+	r.violations = slices.DeleteFunc(r.violations, func(v *checker.Violation) bool {
+		if r.checker.Check(&v.Answer) != nil {
+			return false
+		}
+		r.broken[v.Rule]--
+		return true
+	})
+	maps.DeleteFunc(r.broken, func(_ checker.Rule, n int) bool { return n == 0 })
 }
 
 // broke reports whether an answer broke one of the rules.

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -33,7 +32,7 @@ type Report struct {
 	// auditors' samples (audited, lagging, disagreed). A node that a fault restarts forgets its
 	// samples. The client libraries have their own: library answers, library decisions, library
 	// failed. With a grace: grace reads, grace decisions, grace metric. With hot tenants: foreign
-	// reads, hot reads.
+	// reads, hot reads. With scenes, see [summary.countScene].
 	Totals map[string]int `json:"totals"`
 	// Failures are the reads without an answer by their result.
 	Failures map[string]int `json:"failures"`
@@ -58,6 +57,10 @@ type Report struct {
 	Unanswered []string `json:"unanswered,omitempty"`
 	// Histories has the shortest history of each broken rule, in one text for each run.
 	Histories []string `json:"histories,omitempty"`
+	// ViolationsFile has the history of every violation. See [Report.SaveViolations].
+	ViolationsFile string `json:"violations_file,omitempty"`
+
+	failed []*summary // the runs with violations
 }
 
 // Check returns the reason why a row misses a limit, or an empty text.
@@ -123,6 +126,7 @@ func newReport(runs []*Run) *Report {
 	res.Missed = append(res.Missed, first.missedCurrent(res)...)
 	res.Missed = append(res.Missed, first.missedGrace(res)...)
 	res.Missed = append(res.Missed, first.missedHot()...)
+	res.Missed = append(res.Missed, first.missedScenes(res)...)
 	return res
 }
 
@@ -138,6 +142,7 @@ func (r *summary) addTo(res *Report) {
 	for q := range r.Log.Reads(0) {
 		r.countCurrent(&q, res)
 		r.countGrace(&q, res)
+		r.countScene(&q, res)
 		if q.Protocol.IsLibrary() {
 			r.addLibraryCall(&q, res)
 			continue
@@ -182,6 +187,7 @@ func (r *summary) addTo(res *Report) {
 	if len(r.violations) > 0 {
 		res.FirstViolation = r.violations[0].Read.Done.Seconds()
 		res.Histories = append(res.Histories, r.shortestHistories())
+		res.failed = append(res.failed, r)
 	}
 }
 
@@ -278,6 +284,7 @@ func (r *Report) Add(other *Report) {
 	r.Missed = append(r.Missed, other.Missed...)
 	r.Unanswered = append(r.Unanswered, other.Unanswered...)
 	r.Histories = append(r.Histories, other.Histories...)
+	r.failed = append(r.failed, other.failed...)
 }
 
 func addCounts(to, from map[string]int) {
@@ -316,6 +323,9 @@ oldest FRESH answer: %.3f s after its successor was announced (bound %v)
 reads without an answer: %v
 violations: %v
 `, r.OldestFresh, bound, r.OldestUnannounced, r.Failures, r.Violations)
+	if r.ViolationsFile != "" {
+		fmt.Fprintln(out, "all violations are in", r.ViolationsFile)
+	}
 	r.printFindings(out)
 	_, err := fmt.Fprintln(out, strings.Join(append(r.Unanswered, r.Histories...), "\n"))
 	return err
@@ -334,6 +344,7 @@ func (r *Report) printFindings(out io.Writer) {
 		fmt.Fprintf(out, "decisions: %d checked, %d allowed, at least %d forwarded, %d from hot caches\n",
 			t["decisions"], t["allowed"], t["forwarded"], t[hotDecisions])
 	}
+	r.printScenes(out)
 	if t[foreignReads] > 0 {
 		fmt.Fprintf(out, "plain reads: about %d at other nodes than owners, %d from hot caches (%d %%)\n",
 			t[foreignReads], t[hotReads], 100*t[hotReads]/t[foreignReads])
@@ -364,118 +375,6 @@ func (r *Report) printFindings(out io.Writer) {
 	}
 }
 
-// line is a line of a printed history.
-type line struct {
-	at   history.Time
-	text string
-}
-
-// shortestHistories returns a history for each broken rule. It takes the violation with the least
-// time between the answered commit and the answer.
-func (r *summary) shortestHistories() string {
-	var text strings.Builder
-	seen := make(map[checker.Rule]bool)
-	sorted := slices.SortedFunc(slices.Values(r.violations), func(a, b *checker.Violation) int {
-		return cmp.Compare(a.Read.Done-r.beginOf(a), b.Read.Done-r.beginOf(b))
-	})
-	for _, v := range sorted {
-		if !seen[v.Rule] {
-			text.WriteString(r.historyOf(v))
-		}
-		seen[v.Rule] = true
-	}
-	return text.String()
-}
-
-// beginOf returns the time of the answered commit, or of the request if that is earlier.
-func (r *summary) beginOf(v *checker.Violation) (begin history.Time) {
-	begin = v.Read.Sent
-	if v.Commit >= 0 {
-		r.Log.ItemOf(&v.Read).View(func(commits []history.Commit, _ []history.Event) {
-			begin = min(begin, commits[v.Commit].Begun)
-		})
-	}
-	return begin
-}
-
-// historyOf returns what happened to an entry between the answered commit and the violation:
-// commits, events, faults, and the reads whose answer differs from the one before.
-func (r *summary) historyOf(v *checker.Violation) string {
-	item, begin, end := r.Log.ItemOf(&v.Read), r.beginOf(v), v.Read.Done
-	var lines []line
-	item.View(func(commits []history.Commit, events []history.Event) {
-		lines = itemLines(commits, events, begin, end)
-	})
-	for _, f := range r.Log.Faults() {
-		if f.Start <= end && f.End >= begin {
-			name := strings.TrimSpace("fault " + f.Type + " " + f.Node)
-			lines = append(lines, line{f.Start, name + " begins"}, line{f.End, name + " ends"})
-		}
-	}
-	lines = append(lines, r.readLines(v, begin, end)...)
-	slices.SortStableFunc(lines, func(a, b line) int { return cmp.Compare(a.at, b.at) })
-	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d: %s %s %s breaks the rule %q, %v too late\n", r.Seed, item.Tenant,
-		r.Log.KindOf(&v.Read).Name, r.Log.Entries[v.Read.Entry].Key, v.Rule,
-		v.Late.Round(time.Millisecond))
-	for _, l := range lines {
-		if l.at != history.Never {
-			fmt.Fprintf(&b, "%9.3f s  %s\n", l.at.Seconds(), l.text)
-		}
-	}
-	return b.String()
-}
-
-func itemLines(commits []history.Commit, events []history.Event,
-	begin, end history.Time) (lines []line) {
-	for _, c := range commits {
-		if c.At < begin || c.Begun > end {
-			continue
-		}
-		text := fmt.Sprintf("commit #%d, version %d", c.Number, c.Version)
-		if c.Absent {
-			text += ", absent"
-		}
-		if c.SQL {
-			text += fmt.Sprintf(", begun at %.3f s", c.Begun.Seconds())
-		}
-		if c.Settled > c.At {
-			text += fmt.Sprintf(", visible at %.3f s, in all responses at %.3f s", c.Visible.Seconds(),
-				c.Settled.Seconds())
-		}
-		lines = append(lines, line{c.At, text})
-	}
-	for _, e := range events {
-		if e.First > end || e.Acked < begin {
-			continue
-		}
-		text := fmt.Sprintf("event of #%d (%s)", commits[e.Commit].Number, e.Text)
-		lines = append(lines, line{e.First, text + " is published"},
-			line{e.Acked, text + " is acknowledged"})
-	}
-	return lines
-}
-
-// maxReadLines limits the reads in a printed history.
-const maxReadLines = 25
-
-func (r *summary) readLines(v *checker.Violation, begin, end history.Time) (lines []line) {
-	var last history.Read
-	for q := range r.Log.Reads(0) {
-		if q.Entry != v.Read.Entry || q.Sent < begin || q.Done > end || q == v.Read ||
-			q.Decision != 0 {
-			continue
-		}
-		if q.Number != last.Number || q.State != last.State || q.Source != last.Source ||
-			q.Result != last.Result {
-			lines = append(lines, line{q.Done, r.describe(&q)})
-		}
-		last = q
-	}
-	lines = lines[max(0, len(lines)-maxReadLines):]
-	return append(lines, line{v.Read.Done, "VIOLATION: " + r.describe(&v.Read)})
-}
-
 // describe returns a read with its request and its answer.
 func (r *summary) describe(q *history.Read) string {
 	var b strings.Builder
@@ -502,7 +401,10 @@ func (r *summary) describe(q *history.Read) string {
 	add(hasRolled && q.Definitions != 0, ", %s amounts", q.Definitions)
 	if q.Decision != 0 {
 		d := r.Log.DecisionOf(q)
-		add(true, ", in a decision")
+		add(true, ", in a decision on user %s and operation %s", r.Log.Entries[q.Entry].Key,
+			r.Log.Entries[d.Cost].Key)
+		add(d.SkipCredits, " without credits")
+		add(d.Quantity != 0, " times %d", d.Quantity)
 		add(q.Answered(), ": allowed %t %v, cost #%d, balance #%d", d.Allowed, d.Reasons, d.CostNumber,
 			d.BalanceNumber)
 	}

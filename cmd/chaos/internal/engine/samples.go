@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ type samples struct {
 	hotDecisions, hotReads, requests counter             // only for watch, until it has returned
 	congestions                      map[int]*congestion // likewise, by the index of the node
 	start                            coldStart           // likewise
+	queues                           queues              // likewise
 
 	mu        sync.Mutex
 	intervals []originLoad
@@ -84,6 +86,7 @@ func (s *samples) read(ctx context.Context, cluster *testbed.Cluster,
 		s.hotDecisions.add(n.Name, values["tenantry_hot_decisions_total"])
 		s.hotReads.add(n.Name, values["tenantry_hot_reads_total"])
 		s.requests.add(n.Name, values["tenantry_origin_requests_total"])
+		s.queues.add(log, n.Name, values)
 		if s.congestions[n.Number] == nil {
 			s.congestions[n.Number] = new(congestion)
 		}
@@ -104,6 +107,32 @@ func (s *samples) loads() []originLoad {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.intervals)
+}
+
+// queues finds the reads that ran out of time or room within a node. No proxy sees them, and the
+// node treats them as failures of the origin.
+type queues struct {
+	failed  counter
+	sampled map[string]history.Time // by node
+}
+
+func (q *queues) add(log *history.Log, node string, metrics map[string]float64) {
+	if q.sampled == nil {
+		q.sampled = make(map[string]history.Time)
+	}
+	total := 0.0
+	for name, n := range metrics {
+		isOwn := strings.Contains(name, `outcome="not_sent"`) || strings.Contains(name, `outcome="cpu"`)
+		if isOwn && strings.HasPrefix(name, "tenantry_origin_requests_total{") {
+			total += n
+		}
+	}
+	before, now := q.failed.sum, log.Now()
+	q.failed.add(node, total)
+	if q.failed.sum > before {
+		log.OriginSlow(now - q.sampled[node])
+	}
+	q.sampled[node] = now
 }
 
 // counter adds up a counter of the nodes, also of the processes that a fault has ended.

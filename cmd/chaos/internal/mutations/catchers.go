@@ -140,7 +140,7 @@ func (t healing) catch(ctx context.Context, m *mutants, o *Options, name string)
 func catching() []checker.Rule {
 	return []checker.Rule{
 		checker.RuleFresh, checker.RuleAge, checker.RuleKnownOld, checker.RuleDecision,
-		checker.RuleCurrent, checker.RuleGrant,
+		checker.RuleCurrent, checker.RuleGrant, checker.RuleTorn, checker.RuleEventOnly,
 	}
 }
 

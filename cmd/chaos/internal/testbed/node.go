@@ -214,7 +214,9 @@ const gatewaySection = `gateway:
   proxy: nginx
   tenant_header: X-Tenant-Id
   user_header: X-User
-  routes: [{route: GET /current, operation: k0, skip_credits: true, current: true}]
+  routes:
+    - {route: GET /current, operation: k0, skip_credits: true, current: true}
+    - {route: GET /plain, operation: k0, skip_credits: true}
 `
 
 // kindsSection returns the configuration of the kinds.

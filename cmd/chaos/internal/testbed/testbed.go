@@ -83,12 +83,14 @@ type Config struct {
 	Quota float64
 	// RESP opens a port for the Redis protocol on each node.
 	RESP bool
-	// Gateway gives each node the route /current. ConfirmNo is decisions.confirm_no.
+	// Gateway gives each node the routes /current and /plain. ConfirmNo is decisions.confirm_no.
 	Gateway, ConfirmNo bool
 	// Ends gives the tables of [Postgres] a time at which a row ends.
 	Ends bool
 	// NullTenants lets some of their rows concern all tenants.
 	NullTenants bool
+	// Topics lets the kinds of decisions follow events too.
+	Topics bool
 	// View lets the nodes read a table through a view, and gives the entries of the kinds a stamp.
 	View bool
 	// Poll is origin.postgres.poll; 0 means the default.
@@ -199,6 +201,9 @@ func (c *Cluster) kindsFile() string {
 	}
 	if c.cfg.NullTenants {
 		kinds = origin.WithNullTenants(kinds)
+	}
+	if c.cfg.Topics {
+		kinds = origin.WithTopics(kinds)
 	}
 	if c.cfg.View {
 		kinds = origin.WithView(kinds)

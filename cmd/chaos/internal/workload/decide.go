@@ -82,11 +82,7 @@ func (r *reader) newDecision(tenant, about string) (history.Read, *history.Decis
 			}
 		}
 	}
-	entry := func(kind, key string) int32 {
-		return entries[slices.IndexFunc(entries, func(e int32) bool {
-			return r.Log.Entries[e].Key == key && r.Log.Kinds[r.Log.Entries[e].Kind].Name == kind
-		})]
-	}
+	entry := func(kind, key string) int32 { return findEntry(r.Log, entries, kind, key) }
 	user, operation := randomKey(), randomKey()
 	if about != "" && about != tenant {
 		user, operation = about, about
@@ -95,6 +91,7 @@ func (r *reader) newDecision(tenant, about string) (history.Read, *history.Decis
 	d := &history.Decision{
 		Role: entry("role", user), Cost: entry("credit-config", operation),
 		Balance: entry("credit-balance", user), SkipCredits: r.rand.IntN(5) == 0,
+		InScene: r.inScene,
 	}
 	if r.protocol == history.Gateway { // its answers have no balance
 		d.SkipCredits = true
@@ -105,17 +102,23 @@ func (r *reader) newDecision(tenant, about string) (history.Read, *history.Decis
 	}
 	if d.SaaS = origin.IsSaaS(r.Log.Kinds); d.SaaS {
 		d.Plan, d.Balance = entry(origin.KindPlan, tenant), entry("credit-balance", origin.Account(user))
-		if !d.SkipCredits && r.rand.IntN(5) == 0 {
+		if !d.SkipCredits && !r.inScene && r.rand.IntN(5) == 0 {
 			d.Quantity, m.Quantity = 2, new("2")
 		}
 	}
 	return q, d, m
 }
 
+func findEntry(log *history.Log, entries []int32, kind, key string) int32 {
+	return entries[slices.IndexFunc(entries, func(e int32) bool {
+		return log.Entries[e].Key == key && log.Kinds[log.Entries[e].Kind].Name == kind
+	})]
+}
+
 // decide asks whether a user may perform an operation. See [reader.newDecision] for the key.
 func (r *decider) decide(ctx context.Context, node *testbed.Node, tenant, key string) {
 	q, d, m := r.newDecision(tenant, key)
-	if !q.Current && r.rand.IntN(50) == 0 {
+	if !q.Current && !r.inScene && r.rand.IntN(50) == 0 {
 		q.MaxAge, m.MaxAge = 0, durationpb.New(0)
 	}
 	ask := r.authorize
@@ -206,11 +209,11 @@ func (r *reader) authorizeMany(ctx context.Context, node *testbed.Node,
 	}
 }
 
-// authorizeOverHTTP asks for a current decision over REST, or at the gateway.
+// authorizeOverHTTP asks for a decision over REST, or at the gateway.
 func (r *reader) authorizeOverHTTP(ctx context.Context, node *testbed.Node,
 	m *tenantryv1.AuthorizeRequest, q *history.Read) *tenantryv1.AuthorizeResponse {
-	path := fmt.Sprintf("/api/authorize/%s?current=true&userId=%s&skipCredits=%t", m.GetOperation(),
-		m.GetUserId(), m.GetSkipCredits())
+	path := fmt.Sprintf("/api/authorize/%s?current=%t&userId=%s&skipCredits=%t", m.GetOperation(),
+		m.GetCurrent(), m.GetUserId(), m.GetSkipCredits())
 	if m.GetQuantity() != "" {
 		path += "&quantity=" + m.GetQuantity()
 	}
@@ -220,7 +223,10 @@ func (r *reader) authorizeOverHTTP(ctx context.Context, node *testbed.Node,
 		header.Set("Tenantry-Token", r.Cluster.Secrets.Identity().Token)
 		header.Set("X-User", m.GetUserId())
 		header.Set("X-Original-Method", http.MethodGet)
-		header.Set("X-Original-Uri", "/current")
+		header.Set("X-Original-Uri", "/plain")
+		if m.GetCurrent() {
+			header.Set("X-Original-Uri", "/current")
+		}
 	}
 	status, body := r.exchange(ctx, q, node.URL+path, header)
 	if !q.Answered() {
@@ -230,7 +236,10 @@ func (r *reader) authorizeOverHTTP(ctx context.Context, node *testbed.Node,
 		return &tenantryv1.AuthorizeResponse{Allowed: true}
 	}
 	if status == http.StatusForbidden { // it names no state, so it has the worst permitted one
-		q.State = history.Provisional
+		q.State = history.Stale
+		if q.Current {
+			q.State = history.Provisional
+		}
 	}
 	var d struct {
 		Allowed                      bool
@@ -258,7 +267,7 @@ func (r *decider) authorizeOverRedis(ctx context.Context, node *testbed.Node,
 	if m.GetMaxAge() != nil {
 		args = append(args, "MAXAGE", 0)
 	}
-	if !r.MeetsPrevious {
+	if !r.MeetsPrevious && !r.inScene { // scenes compare the errors of two releases
 		args = append(args, "ACCEPTSTALE", library.AcceptStale.Milliseconds())
 	}
 	return responseOf(r.command(ctx, node, q, args...))

@@ -105,6 +105,7 @@ type reader struct {
 	protocol history.Protocol
 	current  bool // all requests ask for current answers
 	hot      bool // see [history.Read.Hot]
+	inScene  bool // see [history.Decision.InScene]
 	timeout  time.Duration
 	rand     *rand.Rand
 	entries  map[string][]int32 // by tenant

@@ -31,6 +31,8 @@ type Writer struct {
 	Churn bool
 	// Ends lets some rows of Database end at a time.
 	Ends bool
+	// Topics means that nodes follow events besides Database. Only scenes publish some.
+	Topics bool
 	// Wallets are items that also get a debit every 25 ms.
 	Wallets []int
 
