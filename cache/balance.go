@@ -11,15 +11,11 @@ import (
 // Each owner gets the events of all balances, but its callers use few of them. So the check of a
 // balance waits until somebody asks for it (C4):
 //
-//  1. An event sets a balance that nobody has asked for lately. The entry is Provisional.
-//  2. After 0.2 s its check is due. The node reads nothing, and shortens the TTL to 4.2 s.
-//  3. A caller within that time gets the event's value, and starts the check.
-//  4. A later caller misses, and waits for the origin. The value has lapsed: it stands in for
-//     nothing, and is only the event's side of a dispute. If the leader has the same value as
-//     FRESH, the caller takes that answer.
-//
-// The TTL is the limit because an outage gives a check a new time. The origin may have been up
-// when the check was due, and would have exposed a replayed top-up.
+//  1. An event sets a balance that nobody has asked for lately. It is Provisional, or Granting.
+//  2. After 0.2 s its check is due. The node reads nothing.
+//  3. A caller within 4 s gets the event's value, and starts the check.
+//  4. For a later caller the check is overdue (C4), so that caller waits for the origin. If the
+//     leader has the same value as FRESH, the caller takes that answer.
 
 const (
 	// askWindow is how long a balance is in use after a read. A debit soon follows its decision.
@@ -32,11 +28,6 @@ const (
 // checksOnDemand reports whether the checks of a kind wait for a caller. Critical balances are
 // checked at once, because they must outlast an outage.
 func (k *Kind) checksOnDemand() bool { return k.Debited && k.Class == Reference }
-
-// mayDefer reports whether checks may wait. With a short TTL, nothing would tell which ones have.
-func (s *store) mayDefer() bool {
-	return s.kind.checksOnDemand() && s.kind.TTL/10*9 > s.uncheckedFor()
-}
 
 // NoteWatched records that a watch has passed on a change of an item. If that is a balance, the
 // node confirms it as if a caller had asked for it.
@@ -68,7 +59,7 @@ func (r rereader) resume(key string) {
 	s := r.store
 	switch e := s.table.Get(key); {
 	case !e.AwaitsCheck():
-	case s.isDeferred(e) && e.Due() < s.now():
+	case e.Due() < s.now() && s.now() < s.overdueAt(e):
 		d := e.Draft()
 		d.Due = s.now()
 		s.put(&d)
@@ -90,7 +81,7 @@ func (s *store) inheritAsk(old, e *entry) {
 
 // isUnused reports whether an entry is a balance that nobody has asked for lately.
 func (s *store) isUnused(e *entry) bool {
-	if !s.mayDefer() {
+	if !s.kind.checksOnDemand() {
 		return false
 	}
 	w := &s.tenant.watchers
@@ -111,30 +102,14 @@ func (s *store) deferCheck(e *entry) {
 	if e.State == table.Disputed { // nothing keeps the origin's side current
 		s.claims.keepSide(e.Key(), nil)
 	}
-	d := e.Draft()
-	d.Expires = min(d.Expires, e.Verified.Add(s.uncheckedFor()))
-	s.put(&d)
 }
 
-// uncheckedFor returns how long a value counts that gets no check.
-func (s *store) uncheckedFor() time.Duration { return s.kind.checkDelay() + s.bound() }
-
-// isDeferred reports whether an entry has the value of an event, and deferCheck has limited it.
-// The entry may be nil. It needs no lock.
-func (s *store) isDeferred(e *entry) bool {
-	if e == nil || !s.mayDefer() {
-		return false
-	}
-	isUnconfirmed := e.Source == table.FromEvent && (e.State != table.Trusted || e.AwaitsCheck())
-	return isUnconfirmed && e.Expires <= e.Verified.Add(s.uncheckedFor())
+// hasWaited reports whether the check of a balance is so late that it has waited for a caller.
+func (s *store) hasWaited(e *entry) bool {
+	return s.kind.checksOnDemand() && s.now().Sub(e.Verified) > s.bound()
 }
 
-// hasLapsed reports whether a deferred value is past its limit. It needs no lock.
-func (s *store) hasLapsed(e *entry, now instant) bool {
-	return s.isDeferred(e) && now >= e.Expires
-}
-
-// peekLeader spares the caller of a lapsed balance the wait for the origin, if the leader knows
+// peekLeader spares the caller of an overdue balance the wait for the origin, if the leader knows
 // that the value is right. The channel may be nil, and receives at most one answer.
 func (m *miss) peekLeader() <-chan Answer {
 	t, c := m.tenant, m.tenant.cache
@@ -146,7 +121,7 @@ func (m *miss) peekLeader() <-chan Answer {
 	defer t.mu.Unlock()
 	e := s.table.Get(m.key)
 	sent := s.now()
-	if !e.Is(table.Provisional) || !s.hasLapsed(e, sent) || !c.leader.Exists(t.name) {
+	if !e.Is(table.Provisional, table.Granting) || sent < s.overdueAt(e) || !c.leader.Exists(t.name) {
 		return nil
 	}
 	select {
@@ -161,7 +136,8 @@ func (m *miss) peekLeader() <-chan Answer {
 		defer cancel()
 		a, ok := c.leader.Peek(ctx, t.name, s.kind, e.Key())
 		isOlder := a.Versioned && a.Version < e.HighestVersion()
-		if !ok || a.State != Fresh || isOlder || !e.Has(a.Value, a.Absent) {
+		isShown := e.State != table.Granting || a.Source != SourceEvent
+		if !ok || a.State != Fresh || isOlder || !isShown || !e.Has(a.Value, a.Absent) {
 			return
 		}
 		a.Source = SourcePeer

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// uncheckedLimit is how long the value of an event counts without a check.
+// uncheckedLimit is the time from an event until its check is overdue.
 const uncheckedLimit = 200*time.Millisecond + promisedBound
 
 var errOpenBreaker = &FaultError{Reason: reasonOpen, Err: errDown, Outage: true, NotSent: true}
@@ -37,8 +37,6 @@ func (f *fixture) wantBalanceReads(want int) {
 		f.Errorf("got %d reads of the balance, want %d", got, want)
 	}
 }
-
-const unavailableBalance = "*cache.UnavailableError"
 
 func TestUnusedBalanceCostsNoRead(t *testing.T) {
 	for name, events := range map[string]func(f *fixture){
@@ -191,23 +189,25 @@ func TestDebitsDoNotPutOffTheCheckOfABalance(t *testing.T) {
 	})
 }
 
-// The origin has 0 credits, and an old top-up arrives again.
-func TestReplayedBalanceLapses(t *testing.T) {
+// The origin has 0 credits, and an old top-up arrives again, twice.
+func TestReplayedBalanceGrantsNothingInAnOutage(t *testing.T) {
 	faults := map[string]error{"outage": errOutage, "open breaker": errOpenBreaker}
 	for name, fault := range faults {
 		for _, firstCall := range []time.Duration{time.Second, uncheckedLimit - 1, time.Minute} {
 			t.Run(name+", first caller after "+firstCall.String(), func(t *testing.T) {
 				withBalance(t, func(f *fixture) {
+					f.user.IsInput = true
 					f.cache.SetGrace(time.Hour)
 					f.setBalance("100", 0)
 					f.prove(firstCall)
 					f.origin.fail(fault)
-					if firstCall < uncheckedLimit {
-						f.wantWith(f.user, "u", onBothSides, "100 provisional event")
-						f.prove(uncheckedLimit - firstCall)
-					}
-					for range 20 {
-						f.wantNoBalance()
+					for i := range 20 {
+						if i == 10 {
+							f.setBalance("100", 0)
+						}
+						if a, err := f.read(f.user, "u", onBothSides); err == nil && amountOf(&a) > 0 {
+							f.Fatalf("got %+v with the other side %+v", a, a.Origin)
+						}
 						f.prove(time.Second)
 					}
 				})
@@ -216,56 +216,28 @@ func TestReplayedBalanceLapses(t *testing.T) {
 	}
 }
 
-// A check of the first replay would have exposed the second.
-func TestSecondReplayOfABalanceLapses(t *testing.T) {
+func TestUnusedBalanceKeepsItsGrace(t *testing.T) {
 	withBalance(t, func(f *fixture) {
-		f.setBalance("100", 0)
-		f.prove(3 * time.Second)
-		f.origin.fail(errOutage)
-		f.prove(time.Minute)
-		f.setBalance("100", 0)
-		f.wantWith(f.user, "u", onBothSides, "100 provisional event")
-		f.prove(uncheckedLimit)
-		f.wantNoBalance()
-	})
-}
-
-func TestBalanceWithAShortTTLKeepsItsGrace(t *testing.T) {
-	withBalance(t, func(f *fixture) {
-		f.user.TTL = 3 * time.Second
+		f.user.IsInput = true
 		f.cache.SetGrace(time.Hour)
-		f.want(f.user, "u", "0 fresh origin")
+		f.origin.put("user", "u", doc("100", 7))
+		f.want(f.user, "u", "100 fresh origin")
+		f.prove(time.Minute)
+		f.setBalance("90", 0)
+		f.prove(time.Minute)
 		f.origin.fail(errOutage)
-		f.setBalance("100", 0)
-		for range 10 {
-			f.prove(time.Second)
-			if a, err := f.read(f.user, "u", onBothSides); err != nil || a.State != Provisional {
-				f.Fatalf("got %+v, %v", a, err)
-			}
+		if a, err := f.read(f.user, "u", onBothSides); err != nil || a.State != Provisional {
+			f.Fatalf("got %+v, %v", a, err)
 		}
 	})
 }
 
-func (f *fixture) wantNoBalance() {
-	f.Helper()
-	f.wantPeek(f.user, "u", "nothing")
-	for _, o := range []ReadOptions{{}, onBothSides} {
-		f.wantWith(f.user, "u", o, unavailableBalance)
-		if got := describe(f.tenant.LastResort(f.user, "u", o)); got != unavailableBalance {
-			f.Fatalf("last resort: got %q", got)
-		}
-	}
-	if !f.tenant.IsKnownOld(f.user, "u", Answer{State: Provisional}) {
-		f.Fatal("the grace of another node may stand in")
-	}
-}
-
-func TestLapsedBalanceWaitsForASlowOrigin(t *testing.T) {
+func TestOverdueBalanceWaitsForTheOrigin(t *testing.T) {
 	withBalance(t, func(f *fixture) {
 		f.setBalance("100", 0)
 		f.prove(time.Minute)
 		f.origin.delay(time.Second)
-		f.want(f.user, "u", "0 fresh origin")
+		f.wantWith(f.user, "u", onBothSides, "0 fresh origin")
 	})
 }
 
@@ -314,18 +286,7 @@ func (f *fixture) balanceClaims() int {
 	return len(f.tenant.stores.get(f.user).claims.byKey)
 }
 
-func TestLapsedBalanceIsExportedWithoutItsValue(t *testing.T) {
-	withBalance(t, func(f *fixture) {
-		f.setBalance("100", 8)
-		f.prove(time.Minute)
-		x := exportEntry(f.tenant.stores.get(f.user), f.entry(f.user, "u"), f.cache.clock.Now())
-		if x.Form != FormStub || x.Floor != 8 || !x.Unsettled {
-			f.Errorf("got %+v, want a stub with the version of the event", x)
-		}
-	})
-}
-
-func TestLeaderConfirmsALapsedBalance(t *testing.T) {
+func TestLeaderConfirmsAnOverdueBalance(t *testing.T) {
 	for name, tt := range map[string]struct {
 		event   string
 		options ReadOptions
@@ -352,6 +313,26 @@ func TestLeaderConfirmsALapsedBalance(t *testing.T) {
 				f.prove(time.Second)
 				f.want(f.user, "u", tt.event+" fresh memory")
 				f.wantBalanceReads(2)
+			})
+		})
+	}
+}
+
+// The first caller has started a check that is long overdue, and the origin is slow.
+func TestDebitDuringALateCheckCountsAtOnce(t *testing.T) {
+	for _, firstCall := range []time.Duration{4 * time.Second, time.Minute} {
+		t.Run("first caller after "+firstCall.String(), func(t *testing.T) {
+			withBalance(t, func(f *fixture) {
+				f.origin.put("user", "u", doc("100", 0))
+				f.setBalance("100", 0)
+				f.prove(firstCall)
+				f.origin.delay(3 * time.Second)
+				go func() { _, _ = f.read(f.user, "u", onBothSides) }()
+				f.prove(100 * time.Millisecond)
+				f.setBalance("0", 0)
+				f.prove(time.Second)
+				f.wantPeek(f.user, "u", "0 provisional event")
+				f.prove(time.Minute)
 			})
 		})
 	}

@@ -48,7 +48,7 @@ func (t *Tenant) inherit(k *Kind, from *carryover) {
 			continue
 		}
 		*c = *old
-		c.other = nil // a value of the old kind
+		c.other, c.earlier = nil, nil // values of the old kind
 	}
 	for key, floor := range from.floors {
 		s.putStub(key, floor, true)

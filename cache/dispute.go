@@ -14,12 +14,17 @@ import (
 // This file answers the reads of an item in dispute (C3). A plain read gets the event's value as
 // PROVISIONAL, or else the origin's as STALE. A decision gets both sides, or waits for agreement.
 
-// Side is the origin's value while the origin contradicts an event.
+// Side is a state of an item that a yes needs besides the event's.
 type Side struct {
 	// Value is the canonical JSON value. The cache shares the slice: do not modify it.
 	Value []byte
 	// Absent is set if the item does not exist. Value is then empty.
 	Absent bool
+	// Earlier is set if the origin has not contradicted the event, and this side only precedes it. So
+	// a no of the event counts at once.
+	Earlier bool
+	// Unknown is set in place of a value. Such a side gives no yes.
+	Unknown bool
 }
 
 // size returns the bytes of a side, which may be nil.
@@ -62,7 +67,7 @@ func (m *miss) rememberSides(s *store) (a Answer, ok bool) {
 	plain.Decision = false
 	a, ok = s.readUncounted(m.key, &plain)
 	a.TTL = 0
-	return a, ok && m.addSide(&a, true, s.claims.side(m.key))
+	return a, ok && m.addSide(&a, true, s.otherSide(e))
 }
 
 // While the origin is behind, readers ask it again after a quarter of the time since the event,
@@ -102,6 +107,7 @@ func (m *miss) recall() *flight {
 			return nil
 		}
 		f.verdict = late.Verdict{Finding: late.Contradicts, KnownOld: true, PastMaxLag: c.pastMaxLag}
+		f.sides.grants = c.grant.version > 0
 		return f
 	}
 	r := resultOf(e)
@@ -120,6 +126,7 @@ type sides struct {
 	eventAt  instant // the arrival of that event
 	expected bool    // only decisions may use that value
 	disputed bool
+	grants   bool  // the event has a version, and may allow more than the origin shows
 	origin   *Side // nil if it is unknown
 }
 
@@ -129,8 +136,9 @@ func (f *flight) noteSides(s *store, e *entry, r *result) {
 	switch {
 	case !f.verdict.IsBehind():
 	case e.IsUnconfirmed(), e.IsValid() && e.Source == table.FromEvent:
-		f.sides = sides{event: e, disputed: e.InDispute(), origin: s.claims.side(r.key)}
+		f.sides = sides{event: e, disputed: e.InDispute(), origin: s.otherSide(e)}
 		f.sides.eventAt = e.Verified
+		f.sides.grants = c != nil && c.grant.version > 0
 		if c != nil && e.Absent { // an evicted deletion has a new entry
 			f.sides.eventAt = min(e.Verified, c.At)
 		}
@@ -157,6 +165,10 @@ func (m *miss) announced(f *flight) (a Answer, ok bool) {
 	}
 	a.fill(e, now)
 	a.State = Provisional
+	if s := m.tenant.stores.get(m.kind); s != nil {
+		a.Span = s.span(e, 0, now)
+		a.Read = f.answer.Read // of the origin's side
+	}
 	if !m.addSide(&a, f.sides.disputed, f.sides.origin) {
 		return a, false
 	}
@@ -214,8 +226,11 @@ func (m *miss) pause(ctx context.Context, f *flight) error {
 	}
 	m.waited = true
 	if m.deadline == nil {
-		waited := m.tenant.cache.clock.Now().Sub(m.arrival)
-		m.deadline = time.After(m.tenant.cache.cfg.DecisionTimeout - waited)
+		patience := m.tenant.cache.cfg.DecisionTimeout
+		if f.sides.grants { // a customer who has just paid would rather wait than be denied
+			patience *= 2
+		}
+		m.deadline = time.After(patience - m.tenant.cache.clock.Now().Sub(m.arrival))
 	}
 	select {
 	case <-time.After(decisionPause):

@@ -24,6 +24,7 @@
 //	state        holds           a read gets     sets          invalidates  lacks none  lacks one
 //	Trusted      a value         FRESH           Provisional¹  Outdated     stays       Disputed²
 //	Provisional  event's value   PROVISIONAL     stays         Outdated     Trusted     Disputed²
+//	Granting     event's value   PROVISIONAL³    stays         Outdated     Trusted     Disputed²
 //	Disputed     event's value   PROVISIONAL³    stays         Outdated     Trusted     stays
 //	Outdated     an old value    a miss          Provisional¹  stays        Trusted     Behind
 //	Behind       origin's value  a miss, STALE³  Disputed      Outdated     Trusted     stays
@@ -32,15 +33,17 @@
 //	¹ Trusted if its version is above one that is known to be current; see succeeds.
 //	² Behind if the entry has the result's own value. Else no move if a cached result is the older.
 //	  If no event carried the entry's value, a lower version asks for a recheck; others are Behind.
-//	³ A decision needs both the event's and the origin's value, or waits for them to agree.
+//	³ A decision needs both the event's and the other value, or waits for the origin to agree.
 //
 // Beyond the table:
 //
+//   - An event that may allow more than the entry leads to Granting, unless the table says Disputed.
+//     The other value is then the earlier one (grant.go).
 //   - A deletion sets an absence, which is never Trusted at once. Without ConfirmAfter, a value is.
 //   - An event or a result with an unexplained lower version moves nothing, and asks for a recheck.
 //     A result that began before the entry was verified moves nothing either.
-//   - Only a result ends a dispute. If an event has made the entry Outdated meanwhile, the value of
-//     the next event is Disputed again.
+//   - Only a result ends a dispute, or a debit after a revoked result that has shown the grant. If an
+//     event has made the entry Outdated meanwhile, the value of the next event is Disputed again.
 //   - An import brings the state along. An unconfirmed value older than ConfirmAfter is Disputed.
 //   - FRESH and PROVISIONAL also take a proof or a recent read, a TTL that has not ended, and no
 //     overdue check. That is computed at each read, and never stored (freshness.go).
@@ -48,10 +51,10 @@
 // # The next read of an entry
 //
 // An entry names the one read that it waits for. store.put plans it, and reread.go starts it. The
-// first three are checks: one bound after its time, a check is overdue, and reads miss (C15).
+// first three are checks: one bound after its time, a check is overdue, and reads miss (C4).
 //
 //	reason    in the states          is due
-//	Confirm   Provisional, Disputed  0.2 s after the first event
+//	Confirm   all three unconfirmed  0.2 s after the first event; a grant 0.7 s behind a leader
 //	Rollback  Trusted                2.1 s after the first event, or 3.1 s behind a leader, for
 //	                                 kinds with CheckEvents
 //	Recheck   any                    in a dispute at growing intervals, after a vague claim at 2.1 s
@@ -62,8 +65,8 @@
 //
 // Later events share a planned Confirm or Rollback, even if they make the entry Outdated.
 //
-// The check of a reference balance that nobody has asked for lately waits for the next caller. The
-// entry then expires 4.2 s after its event, and each further event gets its own time (balance.go).
+// The check of a reference balance that nobody has asked for lately waits for the next caller.
+// Each further event then gets its own time (balance.go).
 //
 // A vague claim and a lower event also shorten the TTL, so that the promise holds. A doubt,
 // or a read near the end of the TTL, plans a read without a mark in the entry (walk.go, ttl.go).
@@ -71,8 +74,7 @@
 // The lists of a database are refreshed only while somebody uses the tenant (refresh.go).
 //
 // A check that finds the origin down gets a new time. So during an outage, the value of an event
-// counts until its TTL ends, and then as fallback.go says. A balance whose check has waited
-// stands in for nothing.
+// counts until its TTL ends, and then as fallback.go says.
 //
 // # A miss
 //
@@ -94,14 +96,14 @@
 //
 // A user is suspended, and an old "active" event without a version arrives again.
 //
-//  1. [Tenant.Apply] adds it to the claim, and revokes the leases. The entry becomes Provisional.
-//  2. After 0.2 s, rereader.check starts a flight, or one list for many entries. If that is
-//     overdue, the next caller misses, and reads the item.
+//  1. [Tenant.Apply] adds it to the claim, and revokes the leases. The entry becomes Granting.
+//  2. After 0.2 s, rereader.check starts a flight, or one list for many entries. A decision that
+//     needs the grant starts it sooner. If it is overdue, each caller misses.
 //  3. The origin says "suspended", which contradicts the claim. The entry becomes Disputed, and the
-//     claim keeps the origin's side. Decisions say no from now on (dispute.go).
+//     claim keeps the origin's side. Decisions say no (dispute.go).
 //  4. Rechecks follow. After 10 s the origin wins, and the entry is Trusted.
 //
-// A rolled-back event with a higher version is Trusted until its check. Its dispute lasts until the
+// A rolled-back revocation with a version is Trusted until its check. Its dispute lasts until the
 // origin shows that version, another event comes, or the TTL ends.
 //
 // The origin of a busy item is seldom exactly at an event. So without CheckEvents, such an item is

@@ -150,7 +150,7 @@ func (ev *event) apply() Outcome {
 	switch {
 	case ev.Effect == Invalidate && ev.Value != nil:
 		s.claims.keepSide(ev.Key, &Side{Value: ev.Value})
-	case ev.Effect == Invalidate, !ev.old.Is(table.Disputed):
+	case ev.Effect == Invalidate, !ev.old.HasTwoSides():
 		s.claims.keepSide(ev.Key, nil)
 	}
 	switch ev.Effect {
@@ -192,7 +192,7 @@ func dueBy(e *entry, at instant) instant {
 // waits for a caller. It may be long overdue, and a debit must count at once.
 func (ev *event) checkAt() instant {
 	at := ev.at.Add(ev.store.kind.ConfirmAfter)
-	if ev.store.mayDefer() && !ev.old.WasAsked() {
+	if s := ev.store; s.kind.checksOnDemand() && (!ev.old.WasAsked() || ev.at >= s.overdueAt(ev.old)) {
 		return at
 	}
 	return dueBy(ev.old, at)
@@ -206,23 +206,19 @@ func floorFromEvent(old *entry, version uint64) bool {
 // draft returns the event as a Provisional entry without a value.
 func (ev *event) draft() table.Draft {
 	s := ev.store
-	expires := s.expiry(ev.at, false)
-	if s.isDeferred(ev.old) { // its check might have begun a dispute
-		expires = min(expires, ev.at.Add(s.uncheckedFor()))
-	}
 	return table.Draft{
 		Key: ev.Key, Due: ev.checkAt(),
 		Head: table.Head{
 			State: table.Provisional, Next: due.Confirm, Source: table.FromEvent,
 			Version: ev.Version, Versioned: ev.Versioned, Floor: max(ev.old.HighestVersion(), ev.Version),
 			FloorFromEvent: ev.Versioned && floorFromEvent(ev.old, ev.Version),
-			Generation:     s.generation(), Verified: ev.at, Expires: expires,
+			Generation:     s.generation(), Verified: ev.at, Expires: s.expiry(ev.at, false),
 		},
 	}
 }
 
-// set stores the value of an event. It is Trusted if it succeeds a version that is known to be
-// current. Otherwise it waits for the origin to confirm it (C4).
+// set stores the value of an event. It is Trusted if it grants nothing, and succeeds a version that
+// is known to be current. Otherwise it waits for the origin to confirm it (C4).
 func (ev *event) set() {
 	s, old := ev.store, ev.old
 	d := ev.draft()
@@ -230,9 +226,18 @@ func (ev *event) set() {
 	if old.IsValid() && ev.Version == old.HighestVersion() { // two values have this version
 		d.Versioned = false
 	}
+	grants := ev.grants(&d)
 	switch {
+	case !grants && ev.followsShownGrant(&d):
+		s.claims.get(ev.Key).endDispute()
+		if d.Versioned {
+			d.State, d.Next = table.Trusted, due.None
+		}
 	case ev.continuesDispute():
 		d.State = table.Disputed
+	case grants || old.Is(table.Granting):
+		d.State = table.Granting
+		s.leaveToLeader(&d, old)
 	case succeeds(&d, old):
 		d.State, d.Next, d.Due = table.Trusted, old.Next, old.Due()
 		d.Expires = min(d.Expires, old.Expires) // the TTL counts from the last origin read (C10)
@@ -248,7 +253,7 @@ func (ev *event) set() {
 // continuesDispute reports whether the item is in dispute, or was so until it lost its value.
 func (ev *event) continuesDispute() bool {
 	if ev.old.IsValid() || ev.old.InDispute() {
-		return ev.old.InDispute()
+		return ev.old.Is(table.Disputed, table.Behind)
 	}
 	c := ev.store.claims.get(ev.Key)
 	return c != nil && c.isContested
@@ -274,8 +279,12 @@ func (ev *event) remove() *entry {
 	d := ev.draft()
 	d.Absent = true
 	mayExist := ev.Value != nil && old != nil && old.Versioned && ev.Version > old.HighestVersion()
-	if s.claims.get(ev.Key) != nil && (mayExist || ev.continuesDispute()) {
+	grants := ev.grants(&d) // an operation without a price may be free
+	switch {
+	case s.claims.get(ev.Key) != nil && (mayExist || ev.continuesDispute()):
 		d.State = table.Disputed
+	case grants || old.Is(table.Granting):
+		d.State = table.Granting
 	}
 	return s.put(&d)
 }

@@ -117,7 +117,8 @@ func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 		return a, false
 	}
 	a.fill(e, now)
-	a.StandsIn = why.isOfOrigin() && !e.InDispute()
+	a.StandsIn = why.isOfOrigin() && !e.Is(table.Disputed, table.Behind)
+	hasSides := m.addSide(&a.Answer, e.InDispute(), s.otherSide(e))
 	if a.StandsIn {
 		a.Silence = s.silence(e, now)
 	}
@@ -131,7 +132,7 @@ func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 		originFails := why.isOfOrigin()
 		a.isGrace = ok && originFails && s.isInGrace(m.grace(), e, now)
 		if !a.isGrace {
-			return a, ok && m.addSide(&a.Answer, e.InDispute(), s.claims.side(m.key))
+			return a, ok && hasSides
 		}
 	}
 	a.State = Provisional
@@ -139,7 +140,7 @@ func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 	if m.waited && !hasEventAge {
 		a.Source = SourceOrigin
 	}
-	return a, true
+	return a, hasSides
 }
 
 // maxOutage returns how long the entries of the kind outlast their TTL.
@@ -152,7 +153,7 @@ func (s *store) maxOutage() time.Duration {
 
 // outlasts reports whether an entry has no fault but its TTL, which ended not too long ago.
 func (s *store) outlasts(e *entry, now instant) bool {
-	if !e.Is(table.Trusted, table.Provisional) || e.AwaitsRecheck() || now >= s.overdueAt(e) {
+	if !e.IsValid() || e.State == table.Disputed || e.AwaitsRecheck() || now >= s.overdueAt(e) {
 		return false
 	}
 	if s.isEarly(e) {

@@ -57,7 +57,7 @@ func newFixture(t *testing.T, configure func(*Config)) *fixture {
 	cfg := Config{
 		Kinds: []*Kind{f.cost, f.user}, Origin: guard(f.origin),
 
-		MaxLag: testMaxLag, SoftTimeout: 200 * time.Millisecond,
+		MaxLag: testMaxLag, SoftTimeout: 200 * time.Millisecond, Widens: widensAmount,
 	}
 	if configure != nil {
 		configure(&cfg)
@@ -276,7 +276,7 @@ func (t *Tenant) recount() int64 {
 			n += index.bytes
 		}
 		for key, c := range s.claims.byKey {
-			n += claimSize + int64(len(key)) + c.other.size()
+			n += claimSize + int64(len(key)) + c.other.size() + c.earlier.size()
 		}
 	}
 	return n

@@ -198,6 +198,8 @@ func (f *flight) land(doc *Document, err error) {
 	f.err = err
 	if err == nil {
 		f.answer, f.cached = r.answer(), r.cached
+		f.answer.ReadBy = t.cache.Now()
+		f.answer.Span = spanOfRead(f.item.kind, &f.answer)
 	}
 	s := t.stores.ensure(f.item.kind)
 	if s == nil {
@@ -213,6 +215,7 @@ func (f *flight) land(doc *Document, err error) {
 			f.fill(s, &r)
 		}
 		f.compare(s, &r)
+		s.settleRead(r.key, &f.answer.Span)
 	}
 	rereader{s}.followUp(&r, err)
 	if err != nil && f.turn.Reason == due.Doubt {

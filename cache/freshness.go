@@ -72,7 +72,7 @@ func (s *store) isKnownCurrent(e *entry, o *ReadOptions, proof, now instant) boo
 	if e.Next != due.None && now >= s.overdueAt(e) { // most entries need no call
 		return false
 	}
-	if e.State == table.Disputed && o.Decision { // it needs the other side too
+	if e.State.HasTwoSides() && o.Decision { // it needs the other side too
 		return false
 	}
 	return s.isVerified(e, o, proof, now)
@@ -93,7 +93,7 @@ func (s *store) isVerified(e *entry, o *ReadOptions, proof, now instant) bool {
 	return isRecent && !s.predatesChange(e.Verified, e.Generation)
 }
 
-// overdueAt returns when the check of an entry is one bound late, which ends the trust in it (C15).
+// overdueAt returns when the check of an entry is one bound late, which ends the trust in it (C4).
 // For all other reads, the entry simply expires.
 func (f *freshness) overdueAt(e *entry) instant {
 	if !e.Next.IsCheck() || e.Next == due.Expiry {
@@ -118,7 +118,7 @@ func (c *Cache) staleLimits(k *Kind, o *ReadOptions) staleLimits {
 // canServeStale reports whether an entry may be served as STALE. Callers hold the tenant's mutex.
 func (s *store) canServeStale(l staleLimits, e *entry, now instant) bool {
 	switch {
-	case e.State == table.Stub, s.isVoid(e), s.hasLapsed(e, now):
+	case e.State == table.Stub, s.isVoid(e):
 		return false
 	case !e.IsValid(): // later proofs do not apply to this value
 		return l.knownOld && now.Sub(e.Verified) <= l.maxStale

@@ -10,6 +10,9 @@ import (
 // last known to be right. [Kind.MaxStale] stays the limit. Default: no grace.
 func (c *Cache) SetGrace(d time.Duration) { c.grace.Store(int64(d)) }
 
+// HasGrace reports whether there is any grace.
+func (c *Cache) HasGrace() bool { return c.grace.Load() > 0 }
+
 // grace returns the grace of the read. A caller who names a maximum age gets none.
 func (m *miss) grace() time.Duration {
 	if m.options.HasMaxAge {

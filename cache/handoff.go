@@ -33,6 +33,8 @@ type ExportedEntry struct {
 	// Age is the time since the value was verified. Lag is the time from then until the value had
 	// been read. ExpiresIn is the remaining TTL.
 	Age, Lag, ExpiresIn time.Duration
+	// SettlesIn is the time until the span of the value settles, or 0.
+	SettlesIn time.Duration
 	// Version is valid only if Versioned is set.
 	Version   uint64
 	Versioned bool
@@ -223,16 +225,6 @@ func isCurrentForExport(s *store, e *entry, now instant) bool {
 
 // exportEntry converts an entry. An entry that may not even be served STALE becomes a stub.
 func exportEntry(s *store, e *entry, now instant) ExportedEntry {
-	if s.hasLapsed(e, now) {
-		hasRecentEvent := s.tenant.HasRecentEvent(s.kind, e.Key())
-		mayBeSide := e.IsValid() && hasRecentEvent // of a dispute with a late origin
-		if !mayBeSide {
-			return ExportedEntry{
-				Key: e.Key(), Form: FormStub, Floor: e.HighestVersion(), Current: true,
-				Unsettled: e.FloorFromEvent || hasRecentEvent,
-			}
-		}
-	}
 	mayLag := e.Next == due.Second || (e.AwaitsRecheck() && !e.InDispute())
 	if !e.IsValid() {
 		mayLag = e.FloorFromEvent || s.tenant.HasRecentEvent(s.kind, e.Key())
@@ -253,6 +245,9 @@ func exportEntry(s *store, e *entry, now instant) ExportedEntry {
 		Version: e.Version, Versioned: e.Versioned, Floor: e.Floor,
 		Provisional: e.IsUnconfirmed(), FromEvent: e.Source == table.FromEvent,
 		Invalidated: !e.IsValid(), Unsettled: mayLag, Current: current && !s.ignoresEvent(e),
+	}
+	if e.Settles() > max(now, e.Since()) {
+		x.SettlesIn = e.Settles().Sub(now)
 	}
 	if e.Absent {
 		x.Form = FormAbsent

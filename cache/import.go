@@ -282,7 +282,7 @@ func (i *importTarget) addValue(old *entry, x *ExportedEntry) {
 	if !x.Provisional {
 		s.observeProvisional(old)
 	}
-	if d.State == table.Disputed {
+	if d.State.HasTwoSides() {
 		s.claims.keepSide(x.Key, nil)
 	}
 	if old.IsValid() && old.Generation != s.generation() && x.sameAs(old) {
@@ -309,6 +309,9 @@ func (i *importTarget) draft(old *entry, x *ExportedEntry) table.Draft {
 	if x.FromEvent {
 		d.Source = table.FromEvent
 	}
+	if x.SettlesIn > 0 {
+		d.Settles = s.now().Add(min(x.SettlesIn, s.bound()))
+	}
 	d.Floor = max(old.HighestVersion(), x.Floor, d.Version)
 	d.Expires = min(i.Start.Add(x.ExpiresIn), s.expiry(d.Verified, d.Absent))
 	switch {
@@ -318,6 +321,8 @@ func (i *importTarget) draft(old *entry, x *ExportedEntry) table.Draft {
 		d.State, d.Next, d.Due = table.Provisional, due.Confirm, d.Verified.Add(s.kind.checkDelay())
 		if x.Age > s.kind.ConfirmAfter && s.lag().MaxLag > 0 { // the origin may have contradicted it
 			d.State = table.Disputed
+		} else if s.widens(unknownSide, Side{Value: x.Value, Absent: d.Absent}) {
+			d.State = table.Granting
 		}
 	case x.FromEvent && x.Unsettled:
 		s.checkCommit(&d)

@@ -65,6 +65,8 @@ type Kind struct {
 	// NoLag marks a kind whose origin shows each change before its event, as the primary of a database
 	// does. [Config.MaxLag] does not apply.
 	NoLag bool
+	// IsInput marks a kind that decisions read. Its events grant nothing by themselves (C4).
+	IsInput bool
 	// CheckEvents gives an event with a value and a version one origin read in the background, because
 	// its transaction may have been rolled back. It needs [Config.MaxLag].
 	CheckEvents bool

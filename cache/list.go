@@ -338,6 +338,7 @@ func (l *listLoad) complete(verified instant) {
 	if at := s.list.SecondAt; at != 0 {
 		rest.Next, rest.Due, rest.Expires = due.List, at, min(rest.Expires, at.Add(s.bound()))
 	}
+	s.date(&rest)
 	s.list.Served = true // also if another node has read it
 	s.noteFilled(rest.Generation)
 	s.table.SetRest(withGap(rest, l.gap))
@@ -361,6 +362,7 @@ func (l *listLoad) removeMissing(start instant) {
 		if l.gap == NoGap {
 			s.reportReplaced(e, &result{key: key, absent: true, start: start})
 		}
+		s.dateRemoval(e)
 		s.table.Delete(e)
 		if e.HasItem() {
 			s.noteChange(key)

@@ -140,7 +140,7 @@ func (m *miss) await(ctx context.Context, f *flight) (_ Answer, done bool, _ err
 }
 
 // noteExpiry counts the miss for the adaptive TTL if its cause is an expired entry. Absent items
-// and deferred balances do not count, because their TTLs do not adapt.
+// do not count, because their TTLs do not adapt.
 func (m *miss) noteExpiry() {
 	t, s := m.tenant, m.tenant.stores.get(m.kind)
 	if s == nil || m.kind.Class != Reference || t.cache.adaptiveTTL.Load().Max == 0 {
@@ -150,7 +150,7 @@ func (m *miss) noteExpiry() {
 	defer t.mu.Unlock()
 	e := s.table.Get(m.key)
 	hasExpired := e.IsValid() && !e.Absent && m.arrival >= e.Expires
-	if s.adaptive != nil && hasExpired && !s.isDeferred(e) {
+	if s.adaptive != nil && hasExpired {
 		s.adaptive.misses++
 	}
 }
@@ -266,6 +266,9 @@ func (m *miss) grade(f *flight) Answer {
 		s.isProven(f.kept.Generation, proof, now)
 	if isProven {
 		a.TTL = s.copyTTL(f.kept, proof, now)
+	}
+	if s != nil && f.kept != nil {
+		a.Span = s.span(f.kept, 0, now) // an event may have replaced it since, so no proof counts
 	}
 	isBehind := f.outdated && !m.showsAwaited(f)
 	isSlow := a.Age > t.cache.cfg.Bound && !isProven && !m.options.wantsCurrent()

@@ -144,7 +144,7 @@ func (s *store) copyOf(e *entry, proof, now instant) (c Copy, ok bool) {
 	}
 	c.Kind, c.Key = s.kind, e.Key()
 	c.fill(e, now)
-	c.TTL = s.copyTTL(e, proof, now)
+	c.TTL, c.Span = s.copyTTL(e, proof, now), s.span(e, proof, now)
 	return c, c.TTL > 0
 }
 

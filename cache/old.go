@@ -53,7 +53,7 @@ func (s *store) isVoid(e *entry) bool {
 // isKnownOld reports whether the outbox, an event, or the origin speaks against an entry. No grace
 // covers it.
 func (s *store) isKnownOld(e *entry) bool {
-	return s.isVoid(e) || !e.Is(table.Trusted, table.Provisional) || s.hasUnshownEvent(e)
+	return s.isVoid(e) || !e.IsValid() || e.State == table.Disputed || s.hasUnshownEvent(e)
 }
 
 // IsKnownOld reports whether this node knows of a change that rules out another node's answer,
@@ -75,7 +75,7 @@ func (t *Tenant) IsKnownOld(kind *Kind, key string, a Answer) bool {
 	if a.State == Stale {
 		return s.isVoid(e)
 	}
-	return s.isKnownOld(e) || s.hasLapsed(e, s.now())
+	return s.isKnownOld(e)
 }
 
 // Floor returns a version of an item below which each one is known to be old, or 0.
@@ -105,7 +105,7 @@ func (t *Tenant) changeAge(kind *Kind, key string) (age time.Duration, hasChange
 		return 0, false
 	}
 	e := s.table.Get(key)
-	if e.InDispute() {
+	if e.Is(table.Disputed, table.Behind) {
 		return 0, true
 	}
 	at, _ := s.claims.lastEvent(key)

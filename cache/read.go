@@ -71,9 +71,14 @@ type Answer struct {
 	// TTL is the time until the entry expires, or until its second read is due. It is 0 unless events
 	// keep the value current: a copy would not learn of a change.
 	TTL time.Duration
-	// Origin is nil unless the origin contradicts the value, and the read has
-	// [ReadOptions.BothSides]. The state is then never FRESH.
+	// Origin is nil unless the origin contradicts the value or has yet to show what it grants, and the
+	// read has [ReadOptions.BothSides]. The state is then never FRESH.
 	Origin *Side
+
+	Span
+	// Earlier is nil, or for a decision the state before a span that has not settled. A yes that it
+	// gives too is older than that span.
+	Earlier *Side
 }
 
 // ReadOptions restrict the answers that a read accepts. The zero value accepts any.
@@ -115,6 +120,8 @@ type ReadOptions struct {
 	RowsUnchanged bool
 	// OnlyPublished lets a Current read miss the unpublished changes of a kind with OptionalEvents.
 	OnlyPublished bool
+	// ExtendsSpan marks a Current read that no client has asked for. Any fence will do for it.
+	ExtendsSpan bool
 	// HasOtherSource says that the caller can ask elsewhere if the origin fails. So it does not wait
 	// for the probe of an open breaker.
 	HasOtherSource bool
@@ -198,14 +205,19 @@ func (t *Tenant) Read(ctx context.Context, kind *Kind, key string,
 	if kind.Class == OnDemand {
 		return t.cache.ReadThrough(ctx, t.name, kind, key, o)
 	}
+	isHit := false
 	if s := t.stores.get(kind); s != nil {
 		o.Fenced = o.Fenced && !s.mayLackEvent(key)
-		if s.read(key, &o, &a) {
-			return a, nil
-		}
+		isHit = s.read(key, &o, &a)
 	}
-	m := &miss{tenant: t, kind: kind, key: key, options: o, arrival: t.cache.clock.Now()}
-	return m.read(ctx)
+	if !isHit {
+		m := &miss{tenant: t, kind: kind, key: key, options: o, arrival: t.cache.clock.Now()}
+		a, err = m.read(ctx)
+	}
+	if o.Decision {
+		t.addEarlier(kind, key, &a)
+	}
+	return a, err
 }
 
 // ReadCached is [Tenant.Read] without the origin. It reports whether memory has an answer.
@@ -217,6 +229,9 @@ func (t *Tenant) ReadCached(kind *Kind, key string, o ReadOptions) (a Answer, ok
 	o.Fenced = false // mayLackEvent would take a lock
 	if s := t.stores.get(kind); s != nil && kind.Class != OnDemand {
 		ok = s.read(key, &o, &a)
+	}
+	if o.Decision {
+		t.addEarlier(kind, key, &a)
 	}
 	return a, ok
 }
@@ -238,7 +253,7 @@ func (s *store) read(key string, o *ReadOptions, a *Answer) bool {
 		return false
 	}
 	a.fill(e, now)
-	a.TTL = s.copyTTL(e, proof, now)
+	a.TTL, a.Span = s.copyTTL(e, proof, now), s.span(e, proof, now)
 	if isOwn {
 		s.table.MarkRead(e)
 		if s.kind.checksOnDemand() {
@@ -273,7 +288,7 @@ func (s *store) readUncounted(key string, o *ReadOptions) (a Answer, ok bool) {
 		return a, false
 	}
 	a.fill(e, now)
-	a.TTL = s.copyTTL(e, proof, now)
+	a.TTL, a.Span = s.copyTTL(e, proof, now), s.span(e, proof, now)
 	return a, true
 }
 
@@ -352,6 +367,7 @@ func (c *Cache) readUncached(ctx context.Context, tenant string, kind *Kind, key
 	}
 	now := c.clock.Now()
 	a.Age, a.ReadBy = now.Sub(r.start), time.Duration(now)
+	a.Span = spanOfRead(kind, &a)
 	if a.Age > c.cfg.Bound && !o.wantsCurrent() {
 		a.State = Stale
 	}

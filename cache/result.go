@@ -225,8 +225,7 @@ func (r *result) accept(s *store, old *entry) *entry {
 	}
 	if c := s.claims.get(r.key); c != nil {
 		c.Accept(r.statement(), r.verdict.Finding)
-		c.contradictedAt = 0
-		c.isContested = false
+		c.endDispute()
 		c.readAt = r.start
 	}
 	if r.verdict.RecheckAt != 0 {

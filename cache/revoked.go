@@ -29,9 +29,17 @@ func (f *flight) landRevoked(s *store, r *result) {
 	}
 	c.readAt = r.start
 	c.lastRevoked = r.statement().Value
-	if s.table.Get(r.key).Is(table.Disputed) {
-		s.claims.keepSide(r.key, r.side())
+	e := s.table.Get(r.key)
+	if !e.HasTwoSides() || (r.start < c.grant.at && c.other != nil) { // it may lack a revocation
+		return
 	}
+	if other := s.otherSide(e); s.kind.HasSpans() && (other == nil || s.widens(*other, *r.side())) {
+		d := e.Draft()
+		s.restartSpan(&d)
+		s.put(&d)
+	}
+	s.claims.keepSide(r.key, r.side())
+	c.grant.noteShown(r)
 }
 
 // failsCheck reports whether a revoked result contradicts the events before it, which wait for a
@@ -54,7 +62,7 @@ func (r *result) failsCheck(s *store, c *openClaim) bool {
 func (s *store) beginDispute(key string, c *openClaim) {
 	c.isContested = true
 	e := s.table.Get(key)
-	if !e.Is(table.Trusted, table.Provisional) || e.Source != table.FromEvent {
+	if !e.Is(table.Trusted, table.Provisional, table.Granting) || e.Source != table.FromEvent {
 		return
 	}
 	d := e.Draft()

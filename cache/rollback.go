@@ -12,6 +12,7 @@ import (
 // An event with a value and a version needs no read to be FRESH. But its transaction may have been
 // rolled back. So with [Kind.CheckEvents], it gets a check when the origin has caught up, which
 // later events share. The leader of the tenant reads the origin, and other owners ask the leader.
+// They do the same for a grant with a version.
 
 // Leader is the first owner of a tenant, which reads the origin for the others.
 type Leader interface {
@@ -44,6 +45,18 @@ func (s *store) checkCommit(d *table.Draft) {
 	}
 }
 
+// leaveToLeader puts off the first check of a grant until the leader has read the origin.
+func (s *store) leaveToLeader(d *table.Draft, old *entry) {
+	if leaderConfirms(&d.Head) && s.asksLeader(d.Key) && !old.AwaitsCheck() {
+		d.Due = d.Due.Add(s.lag().Promised / 4)
+	}
+}
+
+// leaderConfirms reports whether the leader may do an entry's check.
+func leaderConfirms(h *table.Head) bool {
+	return h.Next == due.Rollback || (h.Next == due.Confirm && h.State == table.Granting && h.Versioned)
+}
+
 func (s *store) asksLeader(key string) bool {
 	return s.claims.get(key) != nil && s.tenant.cache.leader.Exists(s.tenant.name)
 }
@@ -54,7 +67,8 @@ const maxPeeks = 16
 // tryLeader asks the leader in place of the origin. A check that is late has no time for that.
 func (r rereader) tryLeader(turn *due.Turn, e *entry) (started bool) {
 	s := r.store
-	if e.Next != due.Rollback || s.now().Sub(e.Due()) > s.bound()/4 || !s.asksLeader(turn.Key) {
+	isLate := s.now().Sub(e.Due()) > s.bound()/4
+	if !leaderConfirms(&e.Head) || isLate || !s.asksLeader(turn.Key) {
 		return false
 	}
 	c, release := s.tenant.cache, turn.Release
@@ -79,13 +93,17 @@ func (r rereader) askLeader(e *entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	d := e.Draft()
-	switch c := s.claims.get(key); {
+	switch c, now := s.claims.get(key), s.table.Get(key); {
 	case s.isClosed():
-	case s.table.Get(key) != e:
+	case now != e && now.Is(table.Granting): // a busy item outruns questions
+		s.recheck(now, now.Due())
+	case now != e:
 		r.followUp(&result{key: key}, nil)
 	case ok && c != nil && confirms(&a, e, sent, s.lag().Promised):
 		c.Accept(statementOf(e), late.Agrees)
-		d.Next, d.FloorFromEvent = due.None, false
+		c.endDispute()
+		s.observeProvisional(e)
+		d.State, d.Next, d.FloorFromEvent = table.Trusted, due.None, false
 		if s.isEarly(e) {
 			d.Next = due.Second
 		}
@@ -99,7 +117,11 @@ func (r rereader) askLeader(e *entry) {
 // confirms reports whether another node has read the value of an event from the origin. Only a read
 // after the event counts: the origin may have been restored since an earlier one.
 func confirms(a *Answer, e *entry, sent instant, promised time.Duration) bool {
-	wasRead := a.Source != SourceEvent && sent.Add(-a.Age) > e.Verified.Add(promised/2)
+	after := e.Verified
+	if e.Next == due.Rollback {
+		after = after.Add(promised / 2)
+	}
+	wasRead := a.Source != SourceEvent && sent.Add(-a.Age) > after
 	isSame := a.Versioned && a.Version == e.Version && !a.Absent &&
 		late.DigestOf(a.Value, false).Resembles(statementOf(e).Value)
 	return a.State == Fresh && wasRead && isSame

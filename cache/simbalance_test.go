@@ -3,17 +3,16 @@ package cache
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"pgregory.net/rapid"
 )
 
 // neglectBalance ends a history with events of a balance that nobody asks for. They cost no read.
-// The last one is a replay, which a caller must not get after its limit, even in an outage.
+// The last one is a replay, which must grant nothing, even in an outage.
 func (n *simNode) neglectBalance() {
 	h := n.items[2]
-	if !h.kind.Debited || n.distant.isCached {
+	if !h.kind.Debited || !h.kind.IsInput || n.distant.isCached {
 		return
 	}
 	before := n.origin.count(h.kind.Name, h.key)
@@ -22,8 +21,7 @@ func (n *simNode) neglectBalance() {
 	}
 	time.Sleep(45 * time.Second) // sleep: until the latest event has arrived
 
-	n.last++
-	replayed := fmt.Sprint(n.last)
+	const replayed = "1000000" // above each commit
 	replay := Change{Kind: h.kind, Key: h.key, Effect: Set, Value: []byte(replayed)}
 	n.publish(h, len(h.commits)-1, replay, make([]time.Duration, len(n.nodes())))
 	pauses := []time.Duration{4300 * time.Millisecond, 8 * time.Second, time.Minute}
@@ -35,10 +33,10 @@ func (n *simNode) neglectBalance() {
 	n.origin.fail(errOpenBreaker)
 	for _, node := range n.nodes() {
 		node.cache.SetGrace(time.Hour)
-		for _, o := range []ReadOptions{{}, onBothSides, {}} {
-			a, err := node.tenant.Read(context.Background(), node.inUse(h.kind), h.key, o)
-			if err == nil && strings.TrimRight(string(a.Value), "'") == replayed {
-				n.r.Fatalf("got a replayed balance after its limit: %+v", a)
+		for range 3 {
+			a, err := node.tenant.Read(context.Background(), node.inUse(h.kind), h.key, onBothSides)
+			if err == nil && fmt.Sprint(amountOf(&a)) == replayed {
+				n.r.Fatalf("a replayed balance counts: %+v", a)
 			}
 		}
 	}

@@ -83,6 +83,9 @@ func (n *simNode) checkDecision(h *item, a *Answer, asked time.Time) {
 	}
 	value := strings.TrimRight(string(a.Value), "'")
 	reason, broken := h.violation(value, asked, outage)
+	if broken && a.Origin != nil && a.Origin.Unknown { // it gives no yes
+		return
+	}
 	if broken && a.Origin != nil {
 		_, broken = h.violation(strings.TrimRight(string(a.Origin.Value), "'"), asked, outage)
 	}

@@ -113,6 +113,8 @@ func newSimNode(t *testing.T, r *rapid.T, configure ...func(*Config)) *simNode {
 	n.cost.Listed = rapid.Bool().Draw(r, "cost is listed")
 	n.cost.CheckEvents = rapid.Bool().Draw(r, "cost grants access")
 	n.user.Debited = rapid.Bool().Draw(r, "user is a balance")
+	areInputs := rapid.Bool().Draw(r, "decisions read the kinds")
+	n.cost.IsInput, n.user.IsInput, n.other.IsInput = areInputs, areInputs, areInputs
 	for i, k := range []*Kind{n.cost, n.cost, n.user, n.other} {
 		n.items = append(n.items, &item{
 			kind: k, key: fmt.Sprint("k", i), cameLate: map[string]bool{}, carried: map[string]bool{},
@@ -379,7 +381,8 @@ func (n *simNode) commitDuringHandoffs() {
 // commitTo changes an item. Its event is published at once, late, several times, or never.
 func (n *simNode) commitTo(h *item) {
 	n.last++
-	c := commit{at: time.Now(), value: fmt.Sprint(n.last)}
+	amount := n.last * rapid.SampledFrom([]int{1, -1}).Draw(n.r, "widens")
+	c := commit{at: time.Now(), value: fmt.Sprint(10_000 + amount)}
 	if rapid.IntRange(0, 5).Draw(n.r, "delete") == 0 {
 		c.value = ""
 	}

@@ -266,7 +266,7 @@ func (m *metrics) addKinds(kinds []*Kind) {
 // observeProvisional records how long an entry was provisional before the origin confirmed or
 // replaced it. The entry may be nil. A balance that has waited for a caller does not count.
 func (s *store) observeProvisional(old *entry) {
-	if old.IsUnconfirmed() && !s.isDeferred(old) {
+	if old.IsUnconfirmed() && !s.hasWaited(old) {
 		c := s.tenant.cache
 		c.metrics.provisional.Observe(c.clock.Now().Sub(old.Verified).Seconds())
 	}

@@ -116,7 +116,7 @@ func (s *peerService) Peek(_ context.Context,
 		d := shard.KindVersion{Kind: item.GetKind(), Hash: item.GetDefinitionHash()}
 		a, ok := s.node.Peek(req.GetTenant(), d, item.GetKey())
 		if bytes += len(a.Value); ok && (i == 0 || bytes <= maxPeerBytes) {
-			res.Results[i] = peers.PeekToProto(item.GetKey(), &a)
+			res.Results[i] = peers.PeekToProto(item.GetKey(), &a, s.node.Now())
 		}
 	}
 	return res, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/entitlement"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 	"github.com/tenantry/tenantry/rpc/internal/retry"
+	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -29,6 +30,7 @@ const (
 
 // peerNode is this node as other nodes use it, apart from reads.
 type peerNode interface {
+	Now() time.Duration
 	// ReceiveActivity learns from another owner which tenants are active there.
 	ReceiveActivity(tenants []shard.Activity)
 	// Peek answers from memory if the entry is known to be current. It changes nothing.
@@ -178,8 +180,9 @@ func (b *peerBatch) readEntry(ctx context.Context, i int, read *tenantryv1.PeerR
 		p.Floor = b.dispatcher.Floor(k)
 	}
 	p.LeftMs = uint64(res.TTL / time.Millisecond)
-	if res.Origin != nil {
-		p.OriginSide = &tenantryv1.PeerSide{Value: res.Origin.Value, Absent: res.Origin.Absent}
+	p.OriginSide = peers.SideToProto(res.Origin)
+	if read.GetForDecision() || res.Since != 0 { // a copy needs only the start
+		p.Span = peers.SpanToProto(&res.Answer, b.dispatcher.Now())
 	}
 	return true
 }
@@ -221,12 +224,12 @@ func (b *peerBatch) finish() []*tenantryv1.PeerResult {
 			admitDefinition(definitions, b.request.GetReads()[i], results[i])
 		}
 		n := len(b.items[i].Value) + results[i].GetVerdict().SizeVT() +
-			results[i].GetOriginSide().SizeVT()
+			results[i].GetOriginSide().SizeVT() + results[i].GetSpan().SizeVT()
 		if bytes += n; bytes <= maxPeerBytes || bytes == n {
 			continue
 		}
 		bytes -= n
-		results[i].Verdict, results[i].OriginSide = nil, nil
+		results[i].Verdict, results[i].OriginSide, results[i].Span = nil, nil, nil
 		if b.request.GetNoWait() {
 			results[i].Result, results[i].Deferred = nil, true
 		} else {

@@ -39,6 +39,15 @@ func (r Rules) Check(kind, key string, value []byte) error {
 	return decision.Document{JSON: value}.Check(decision.Input{Kind: kind, Key: key}, r.Options)
 }
 
+// Widening returns the comparison that tells a cache which events may grant something.
+func Widening(settings func() DecisionSettings) cache.Widening {
+	return func(kind string, before, after cache.Side) bool {
+		s := settings()
+		return s.Widens(kind, decision.Item{JSON: before.Value, Absent: before.Absent},
+			decision.Item{JSON: after.Value, Absent: after.Absent})
+	}
+}
+
 // Truth reads a JSON value as decisions read the field unlimited. A missing or null value is false.
 // One that is neither clearly true nor clearly false is not ok.
 func Truth(value []byte) (truth, ok bool) { return decision.Truth(value) }

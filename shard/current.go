@@ -45,7 +45,9 @@ func (n *Node) prepareCurrent(ctx context.Context, t *tenant, k *cache.Kind,
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	n.metrics.countCurrent(o.Fenced && !needsOrigin)
+	if !o.ExtendsSpan {
+		n.metrics.countCurrent(o.Fenced && !needsOrigin)
+	}
 	if needsOrigin && t != nil {
 		return nil
 	}
@@ -78,7 +80,9 @@ func (n *Node) awaitProof(ctx context.Context, t *tenant, k *cache.Kind,
 				t.conn.gaveUp.note(began)
 			}
 		}()
-		events = t.conn.proofs
+		if !o.ExtendsSpan {
+			events = t.conn.proofs
+		}
 	}
 	if !k.Relayed {
 		return events.await(ctx, o.Current)

@@ -71,6 +71,9 @@ func (n *Node) DoubtEverywhere(kind string) {
 // LacksCommitProof is [cache.Cache.LacksCommitProof].
 func (n *Node) LacksCommitProof() bool { return n.cache.LacksCommitProof() }
 
+// HasGrace is [cache.Cache.HasGrace].
+func (n *Node) HasGrace() bool { return n.cache.HasGrace() }
+
 // MayHaveEvents reports whether the bus carries events of a kind, other than changed rows. Only the
 // origin of such a kind can lag behind a change.
 func (n *Node) MayHaveEvents(kind string) bool {

@@ -1,13 +1,15 @@
 package shard
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
 )
 
 // CopyRequest asks a watch of [Node.WatchMany] for [cache.Tenant.Copies]. It answers at once. If
-// lists are missing, that answer is empty, and one more follows when they are loaded.
+// lists are missing or too new for copies, that answer is empty, and one more follows.
 type CopyRequest struct {
 	Watch uint64
 	// Kinds may have names that the node does not know.
@@ -60,7 +62,7 @@ func (s *watchSet) request(r *CopyRequest) {
 	if w == nil {
 		return
 	}
-	w.requested = r
+	w.requested, w.copiesAt = r, 0
 	s.poll(r.Watch, w)
 	if w.requested != nil {
 		s.updates = append(s.updates, WatchUpdate{ID: r.Watch, Tenant: w.tenant.name, Copies: &Copies{}})
@@ -97,8 +99,14 @@ func (s *watchSet) pollCopies(id uint64, w *watcher, afterProof bool) {
 			kinds = append(kinds, k)
 		}
 	}
-	if all, isLoaded := w.tenant.cache.Copies(kinds); isLoaded {
+	all, isLoaded := w.tenant.cache.Copies(kinds)
+	isYoung := func(c cache.Copy) bool { return c.Settles > w.inputs.passed }
+	if isLoaded && slices.ContainsFunc(all, isYoung) { // as after a load; one proof is worth the wait
+		w.copiesAt = cmp.Or(w.copiesAt, s.node.Now())
+		isLoaded = w.inputs.passed >= w.copiesAt
+	}
+	if isLoaded {
 		w.requested = nil
-		send(&Copies{Entries: all})
+		send(&Copies{Entries: slices.DeleteFunc(all, isYoung)})
 	}
 }

@@ -20,8 +20,9 @@ type WatchCommand struct {
 	// ReportsReads is set if the caller sends Reads. The watch itself is then no use of the tenant: it
 	// activates none here, keeps none active, and counts against no limit.
 	ReportsReads bool
-	// Request takes the place of all other fields, and so does Reads.
+	// Request takes the place of all other fields, and so do Fence and Reads.
 	Request *CopyRequest
+	Fence   *FenceRequest
 	Reads   *CopyReads
 }
 
@@ -62,6 +63,9 @@ func (n *Node) WatchMany(ctx context.Context, commands <-chan []WatchCommand,
 		node: n, send: send, watchers: make(map[uint64]*watcher), poke: make(chan struct{}, 1),
 	}
 	defer s.close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer s.fences.Wait()
+	defer cancel()
 	doubted, stop := n.watchDoubts(ctx)
 	defer stop()
 	ticker := time.NewTicker(n.proofInterval())
@@ -69,7 +73,7 @@ func (n *Node) WatchMany(ctx context.Context, commands <-chan []WatchCommand,
 	for s.flush(); s.err == nil; {
 		select {
 		case some := <-commands:
-			s.apply(some)
+			s.apply(ctx, some)
 		case <-s.poke:
 			s.pollWoken()
 		case <-doubted:
@@ -116,6 +120,7 @@ type watchSet struct {
 	watchers map[uint64]*watcher
 	updates  []WatchUpdate // not sent yet
 	poke     chan struct{}
+	fences   sync.WaitGroup
 
 	mu    sync.Mutex
 	woken map[uint64]struct{}
@@ -123,10 +128,14 @@ type watchSet struct {
 	gatheredUntil time.Time
 }
 
-func (s *watchSet) apply(commands []WatchCommand) {
+func (s *watchSet) apply(ctx context.Context, commands []WatchCommand) {
 	for _, c := range commands {
 		if c.Request != nil {
 			s.request(c.Request)
+			continue
+		}
+		if c.Fence != nil {
+			s.fence(ctx, c.Fence)
 			continue
 		}
 		if c.Reads != nil {

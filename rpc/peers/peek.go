@@ -20,7 +20,7 @@ const (
 
 // Peek asks nodes, one after the other, for an entry that they have in memory and know to be
 // current. The age of the answer includes the duration of the call. AsOf and ReadBy are not
-// set.
+// set, and the span needs [LocalSpan].
 func (p *Peers) Peek(ctx context.Context, from []shard.Peer, tenant string, d shard.KindVersion,
 	key string) (a cache.Answer, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, allPeekTimeout)
@@ -181,6 +181,7 @@ func peekFromProto(r *tenantryv1.PeekResult, took time.Duration) (a cache.Answer
 		Value: e.Value, Absent: e.Form == cache.FormAbsent,
 		State: cache.State(state - 1), Source: cache.SourcePeer,
 		Age: e.Age + took, Version: e.Version, Versioned: e.Versioned,
+		Span: spanFromProto(r.GetSpan()),
 	}
 	if e.FromEvent || a.State == cache.Provisional { // only events make a value provisional
 		a.Source = cache.SourceEvent
@@ -188,8 +189,8 @@ func peekFromProto(r *tenantryv1.PeekResult, took time.Duration) (a cache.Answer
 	return a, true
 }
 
-// PeekToProto converts an answer to the result of a peek.
-func PeekToProto(key string, a *cache.Answer) *tenantryv1.PeekResult {
+// PeekToProto converts an answer to the result of a peek. Now is on the clock of its span.
+func PeekToProto(key string, a *cache.Answer, now time.Duration) *tenantryv1.PeekResult {
 	e := cache.ExportedEntry{
 		Key: key, Value: a.Value, Age: max(0, a.Age), Version: a.Version, Versioned: a.Versioned,
 		FromEvent: a.Source == cache.SourceEvent,
@@ -199,5 +200,6 @@ func PeekToProto(key string, a *cache.Answer) *tenantryv1.PeekResult {
 	}
 	return &tenantryv1.PeekResult{
 		Entry: EntryToProto(&e), State: tenantryv1.Freshness_State(a.State) + 1,
+		Span: SpanToProto(a, now),
 	}
 }

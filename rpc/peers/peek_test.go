@@ -34,7 +34,7 @@ func TestPeekAcceptsOnlyCurrentEntries(t *testing.T) {
 		stale := fresh
 		stale.State = cache.Stale
 		one := func(a *cache.Answer) []*tenantryv1.PeekResult {
-			return []*tenantryv1.PeekResult{PeekToProto("a", a)}
+			return []*tenantryv1.PeekResult{PeekToProto("a", a, 0)}
 		}
 		for name, test := range map[string]struct {
 			results []*tenantryv1.PeekResult
@@ -81,7 +81,7 @@ func TestPeekAtBusyNode(t *testing.T) {
 		time.Sleep(time.Duration(delay.Load()))
 		res := new(tenantryv1.PeekResponse)
 		for _, item := range req.GetItems() {
-			res.Results = append(res.Results, PeekToProto(item.GetKey(), &fresh))
+			res.Results = append(res.Results, PeekToProto(item.GetKey(), &fresh, 0))
 		}
 		return res, nil
 	}}

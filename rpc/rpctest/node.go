@@ -11,6 +11,7 @@ import (
 	"github.com/tenantry/tenantry/cache/cachetest"
 	"github.com/tenantry/tenantry/cache/origin"
 	"github.com/tenantry/tenantry/cache/origin/origintest"
+	"github.com/tenantry/tenantry/rpc/internal/decision"
 	"github.com/tenantry/tenantry/shard"
 	"github.com/tenantry/tenantry/shard/shardtest"
 	"github.com/tenantry/tenantry/subscriber"
@@ -68,6 +69,8 @@ func Kinds() []*cache.Kind {
 	for i, k := range kinds {
 		k.ID = i
 		k.Definition = 100
+		k.IsInput = decision.IsInput(k.Name)
+		k.Debited = k.Name == decision.KindCreditBalance
 		k.TTL = time.Hour
 		k.NegativeTTL = time.Minute
 		k.MaxStale = time.Minute
@@ -89,7 +92,7 @@ func StartNode() (n *Node, stop func()) {
 	kinds := Kinds()
 	reader := origintest.New(&n.table, origin.Config{})
 	n.cache = cachetest.New(cache.Config{
-		Kinds: kinds, Origin: reader, Bound: Bound, ProofTTL: ProofTTL,
+		Kinds: kinds, Origin: reader, Bound: Bound, ProofTTL: ProofTTL, Widens: widens,
 	})
 	n.Node = shardtest.New(shard.Config{
 		Kinds: kinds, Cache: n.cache, Limits: shard.Limits{ActivationsPerSecond: 1 << 20},
@@ -108,6 +111,13 @@ func StartNode() (n *Node, stop func()) {
 		cancel()
 		running.Wait()
 	}
+}
+
+// widens compares two states under the settings of the preset crm.
+func widens(kind string, before, after cache.Side) bool {
+	settings := decision.Settings{Active: []string{"active"}}
+	return settings.Widens(kind, decision.Item{JSON: before.Value, Absent: before.Absent},
+		decision.Item{JSON: after.Value, Absent: after.Absent})
 }
 
 // Reload replaces the kinds.

@@ -21,6 +21,7 @@ type State uint8
 const (
 	Trusted     State = iota // the origin's value, or that of an event with a higher version
 	Provisional              // an event's value that the origin has not confirmed (C4)
+	Granting                 // the same, if it may allow more than the origin has shown (C4)
 	Disputed                 // an event's value that the origin contradicts, or may (C3)
 	Outdated                 // a value that an event has declared old
 	Behind                   // the origin's value, which lacks the change of an event (C3)
@@ -29,6 +30,9 @@ const (
 
 // IsValid reports whether there is a value or an absence that no event has declared old.
 func (s State) IsValid() bool { return s <= Disputed }
+
+// HasTwoSides reports whether there is an event's value that alone gives no yes.
+func (s State) HasTwoSides() bool { return s == Granting || s == Disputed }
 
 // Source says who has shown the value of an entry.
 type Source uint8
@@ -77,24 +81,35 @@ type Draft struct {
 	Value []byte
 	ETag  string
 	Due   clock.Instant // of the next read; see [Entry.Due]
+
+	Since, Settles clock.Instant // see [Entry.Since]
 }
 
 // Entry is an item in memory. It is immutable except for use. It has no pointers, and begins a
-// block that goes on with the key, the value, and a tail: the due time if there is one, the ETag,
-// and zeros. That is one allocation, which the garbage collector does not scan.
+// block that goes on with the key, the value, and a tail: the due time and the span if they need
+// room, the ETag, and zeros. That is one allocation, which the garbage collector does not scan.
 type Entry struct {
 	Head
 	hash     uint32 // of the key
 	valueLen uint32
 	keyLen   uint16
-	tailLen  uint16
+	tailInfo uint16        // the length of the tail, and the form of the span
 	use      atomic.Uint32 // see eviction.go
 }
 
 const (
 	entrySize = int(unsafe.Sizeof(Entry{}))
 	// MaxETag is the length of the longest ETag that is kept.
-	MaxETag = 256
+	MaxETag     = 256
+	instantSize = int(unsafe.Sizeof(clock.Instant(0)))
+)
+
+// Nearly all spans began long ago or with the entry's own read, so they need no room. The allocator
+// adds at most 8 KiB to a tail, which leaves the upper bits of its length for these forms.
+const (
+	spanFromRead = 1 << 14
+	spanInTail   = 1 << 15
+	tailLenMask  = spanFromRead - 1
 )
 
 // dueLen returns the size of the due time. All second reads of a table have the same one, so the
@@ -103,7 +118,7 @@ func (h *Head) dueLen() int {
 	if h.Next == due.None || h.Next == due.Second {
 		return 0
 	}
-	return int(unsafe.Sizeof(clock.Instant(0)))
+	return instantSize
 }
 
 // Entry returns a copy of the draft.
@@ -112,33 +127,49 @@ func (d *Draft) Entry() *Entry {
 	if len(etag) > MaxETag || strings.IndexByte(etag, 0) >= 0 {
 		etag = ""
 	}
+	var form uint16
+	times := make([]byte, 0, 3*instantSize)
+	if d.dueLen() > 0 {
+		times = binary.NativeEndian.AppendUint64(times, uint64(d.Due))
+	}
+	switch {
+	case d.Since == 0:
+	case d.Since == d.ReadBy() && d.Settles == d.Since:
+		form = spanFromRead
+	default:
+		form = spanInTail
+		times = binary.NativeEndian.AppendUint64(times, uint64(d.Since))
+		times = binary.NativeEndian.AppendUint64(times, uint64(d.Settles))
+	}
 	tailAt := entrySize + len(d.Key) + len(d.Value)
-	block := slices.Grow([]uint64(nil), (tailAt+d.dueLen()+len(etag)+7)/8)
+	block := slices.Grow([]uint64(nil), (tailAt+len(times)+len(etag)+7)/8)
 	e := (*Entry)(unsafe.Pointer(unsafe.SliceData(block)))
 	e.Head, e.keyLen, e.valueLen = d.Head, uint16(len(d.Key)), uint32(len(d.Value))
-	e.tailLen = uint16(8*cap(block) - tailAt) // to the end of the allocation, so charges are exact
+	// The tail goes to the end of the allocation, so that charges are exact.
+	e.tailInfo = form | uint16(8*cap(block)-tailAt)
 	copy(e.block()[entrySize:], d.Key)
 	copy(e.Value(), d.Value)
-	if d.dueLen() > 0 {
-		binary.NativeEndian.PutUint64(e.tail(), uint64(d.Due))
-	}
-	copy(e.tail()[d.dueLen():], etag)
+	copy(e.tail(), times)
+	copy(e.tail()[len(times):], etag)
 	return e
 }
 
 // Draft returns a draft of the next entry of the item.
 func (e *Entry) Draft() Draft {
-	return Draft{Head: e.Head, Key: e.Key(), Value: e.Value(), ETag: e.ETag(), Due: e.Due()}
+	return Draft{
+		Head: e.Head, Key: e.Key(), Value: e.Value(), ETag: e.ETag(), Due: e.Due(),
+		Since: e.Since(), Settles: e.Settles(),
+	}
 }
 
 // Bytes returns the size of the entry's allocation.
 func (e *Entry) Bytes() int64 {
-	return int64(entrySize) + int64(e.keyLen) + int64(e.valueLen) + int64(e.tailLen)
+	return int64(entrySize) + int64(e.keyLen) + int64(e.valueLen) + int64(e.tailInfo&tailLenMask)
 }
 
 func (e *Entry) block() []byte { return unsafe.Slice((*byte)(unsafe.Pointer(e)), e.Bytes()) }
 
-func (e *Entry) tail() []byte { return e.block()[e.Bytes()-int64(e.tailLen):] }
+func (e *Entry) tail() []byte { return e.block()[e.Bytes()-int64(e.tailInfo&tailLenMask):] }
 
 // Key returns the key. It shares the memory of the entry, so clone it to keep it.
 func (e *Entry) Key() string {
@@ -153,7 +184,11 @@ func (e *Entry) Value() []byte {
 
 // ETag returns the validator of the value, or "".
 func (e *Entry) ETag() string {
-	etag, _, _ := bytes.Cut(e.tail()[e.dueLen():], []byte{0})
+	at := e.dueLen()
+	if e.tailInfo&spanInTail != 0 {
+		at += 2 * instantSize
+	}
+	etag, _, _ := bytes.Cut(e.tail()[at:], []byte{0})
 	return string(etag)
 }
 
@@ -165,12 +200,28 @@ func (e *Entry) Due() clock.Instant {
 	return clock.Instant(binary.NativeEndian.Uint64(e.tail()))
 }
 
+// Since returns the start of the entry's span, or 0. Package cache explains spans.
+func (e *Entry) Since() clock.Instant { return e.spanAt(0) }
+
+// Settles returns when the span settles, or 0.
+func (e *Entry) Settles() clock.Instant { return e.spanAt(instantSize) }
+
+func (e *Entry) spanAt(offset int) clock.Instant {
+	switch {
+	case e.tailInfo&spanFromRead != 0:
+		return e.ReadBy()
+	case e.tailInfo&spanInTail != 0:
+		return clock.Instant(binary.NativeEndian.Uint64(e.tail()[e.dueLen()+offset:]))
+	}
+	return 0
+}
+
 // ReadBy returns the instant by which the value had been read or announced.
-func (e *Entry) ReadBy() clock.Instant {
-	if e.Lag == math.MaxUint16 { // it did not fit
+func (h *Head) ReadBy() clock.Instant {
+	if h.Lag == math.MaxUint16 { // it did not fit
 		return clock.End
 	}
-	return e.Verified.Add(time.Duration(e.Lag) * time.Millisecond)
+	return h.Verified.Add(time.Duration(h.Lag) * time.Millisecond)
 }
 
 // LagSince returns the lag of a read in milliseconds, rounded up.
@@ -186,11 +237,14 @@ func (e *Entry) Is(states ...State) bool { return e != nil && slices.Contains(st
 // IsValid reports whether there is an entry in a valid state.
 func (e *Entry) IsValid() bool { return e != nil && e.State.IsValid() }
 
-// IsUnconfirmed reports whether the entry is Provisional or Disputed.
+// IsUnconfirmed reports whether the entry is Provisional, Granting, or Disputed.
 func (e *Entry) IsUnconfirmed() bool { return e.IsValid() && e.State != Trusted }
 
-// InDispute reports whether the entry is Disputed or Behind.
-func (e *Entry) InDispute() bool { return e.Is(Disputed, Behind) }
+// HasTwoSides reports whether the entry is Granting or Disputed.
+func (e *Entry) HasTwoSides() bool { return e != nil && e.State.HasTwoSides() }
+
+// InDispute reports whether the entry is Granting, Disputed, or Behind.
+func (e *Entry) InDispute() bool { return e.Is(Granting, Disputed, Behind) }
 
 // HasItem reports whether the entry has the value of an item, however old.
 func (e *Entry) HasItem() bool { return e != nil && e.State != Stub && !e.Absent }

@@ -38,6 +38,7 @@ type Bounds struct {
 	needsProof     bool // the second try of a no: without a proof, the first no stands
 	rowsUnchanged  bool // the outbox has shown no changed row, which saves that proof
 	onlyPublished  bool // the no is not about a balance, so that needs no new read
+	extendsSpan    bool // see [Dispatcher.Extend]
 	hasOtherSource bool // the caller can ask elsewhere, and should not wait for a probe
 
 	// The cache knows nothing of these. They choose the sources of a miss.
@@ -78,6 +79,7 @@ func ParsePeerBounds(read *tenantryv1.PeerRead, keys ...request.Key) (Bounds, er
 	b, err := ParseBounds(maxAge, read.GetMinVersion(), read.GetAfter(), keys...)
 	b.decision, b.bothSides = read.GetForDecision(), read.GetBothSides()
 	b.hasOtherSource = read.GetHasOtherSource()
+	b.extendsSpan = read.GetCurrent().GetExtendsSpan()
 	b.lastResort = read.GetLastResort()
 	if waited := time.Duration(read.GetWaitedUs()) * time.Microsecond; waited > 0 {
 		b.arrival = time.Now().Add(-waited)
@@ -94,7 +96,7 @@ func (b *Bounds) toPeer(read *tenantryv1.PeerRead) {
 		read.MaxAge = durationpb.New(b.maxAge)
 	}
 	if b.IsCurrent() {
-		read.Current = &tenantryv1.PeerCurrent{MaxAge: read.GetMaxAge()}
+		read.Current = &tenantryv1.PeerCurrent{MaxAge: read.GetMaxAge(), ExtendsSpan: b.extendsSpan}
 	}
 	mayNeedProof := b.IsCurrent() || b.decision
 	if mayNeedProof && !b.arrival.IsZero() {
@@ -243,6 +245,7 @@ func (f *finder) readOptions(k request.Key, b Bounds) (opts cache.ReadOptions, e
 	opts.NeedsProof = b.needsProof
 	opts.RowsUnchanged = b.rowsUnchanged
 	opts.OnlyPublished = b.onlyPublished
+	opts.ExtendsSpan = b.extendsSpan
 	opts.HasOtherSource = b.hasOtherSource
 	if s := b.after.lookup(k); s != nil {
 		err = s.applyTo(f.processID, f.node.Now(), &opts)

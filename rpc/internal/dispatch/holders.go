@@ -6,6 +6,7 @@ import (
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/rpc/internal/request"
+	"github.com/tenantry/tenantry/rpc/peers"
 	"github.com/tenantry/tenantry/shard"
 )
 
@@ -40,6 +41,7 @@ func (f *finder) askHolders(ctx context.Context, holders []shard.Peer, k request
 		return a, false
 	}
 	a.AsOf, a.ReadBy = max(1, sent-a.Age), f.node.Now()
+	a.Span = peers.LocalSpan(a.Span, sent, a.ReadBy)
 	return a, satisfies(&a, &opts)
 }
 

@@ -31,7 +31,8 @@ func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 	if q.onDemand != nil {
 		source = s.readOnce(q.onDemand, source)
 	}
-	last, err := s.betweenReloads(source, run)
+	attempts := mending{s, bounds, mayForward, source}
+	last, err := attempts.betweenReloads(ctx, run)
 	if len(last.decisive) == 0 {
 		return err
 	}
@@ -39,7 +40,7 @@ func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 	began := time.Now()
 	decidedAt := began
 	decideAgain := func() []dispatch.Input {
-		last, err = s.betweenReloads(source, run)
+		last, err = attempts.betweenReloads(ctx, run)
 		decidedAt = time.Now()
 		return last.decisive
 	}

@@ -2,6 +2,7 @@ package entitlement
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -15,6 +16,7 @@ import (
 // While an event and the origin disagree about an input, a decision says yes only if both would
 // (C3). If they lead to different verdicts, it waits briefly for them to agree. Then it says no,
 // which is not FRESH. The libraries decide only from FRESH inputs, so they ask a node in a dispute.
+// An event that may grant something is in dispute with the earlier value from the start (C4).
 
 // maxVerdicts limits the combinations of sides that one decision tries: six inputs in dispute.
 const maxVerdicts = 64
@@ -26,10 +28,12 @@ type decideFunc func(read readInput) (Decision, error)
 type attempt struct {
 	source   readInput        // returns both sides of an input in dispute
 	decisive []dispatch.Input // inputs whose sides lead to different verdicts
+	tears    []tear           // of each yes
 
 	mu      sync.Mutex
-	changed time.Time // the last change of an input that another node may have missed, or zero
-	cause   error     // of an input with such a change, or nil
+	inputs  []dispatch.Input // all that it has read
+	changed time.Time        // the last change of an input that another node may have missed, or zero
+	cause   error            // of an input with such a change, or nil
 }
 
 // read reads an input from the source. It is safe for concurrent use.
@@ -42,11 +46,12 @@ func (a *attempt) read(k request.Key) (dispatch.Result, error) {
 	case res.Source == cache.SourceEvent:
 		changed = time.Now().Add(-res.Age)
 	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.inputs = append(a.inputs, dispatch.Input{Result: res, Key: k, Err: err})
 	if changed.IsZero() {
 		return res, err
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
 	a.cause = cmp.Or(err, a.cause)
 	if changed.After(a.changed) {
 		a.changed = changed
@@ -66,7 +71,20 @@ func (a *attempt) explain(err error) error {
 // weigh runs decide once, or for each side of the inputs in dispute.
 func (a *attempt) weigh(source readInput, decide decideFunc) (Decision, error) {
 	both := sides{attempt: a, source: source, decide: decide}
-	return both.weigh(0)
+	d, err := both.weigh(0)
+	a.tears = append(a.tears, d.tears...)
+	return d, err
+}
+
+// withoutEarlierSide returns a reader that trusts an event until the origin contradicts it.
+func withoutEarlierSide(read readInput) readInput {
+	return func(k request.Key) (dispatch.Result, error) {
+		res, err := read(k)
+		if res.Origin != nil && res.Origin.Earlier {
+			res.Origin = nil
+		}
+		return res, err
+	}
 }
 
 func (a *attempt) noteDecisive(in *dispatch.Input) {
@@ -78,12 +96,11 @@ func (a *attempt) noteDecisive(in *dispatch.Input) {
 
 // betweenReloads repeats an attempt that a reload has interrupted. Its settings and inputs may
 // come from two configurations, and lead to a verdict that neither would give.
-func (s *Service) betweenReloads(source readInput, run func(*attempt) error) (*attempt, error) {
+func (m *mending) betweenReloads(ctx context.Context, run func(*attempt) error) (*attempt, error) {
 	for {
-		before := s.dispatcher.Definitions().Decisions()
-		a := &attempt{source: source}
-		err := run(a)
-		if s.dispatcher.Definitions().Decisions() == before {
+		before := m.dispatcher.Definitions().Decisions()
+		a, err := m.run(ctx, run)
+		if m.dispatcher.Definitions().Decisions() == before {
 			return a, a.explain(err)
 		}
 	}
@@ -115,6 +132,9 @@ func (s *sides) read(k request.Key) (dispatch.Result, error) {
 		s.mu.Lock()
 		s.inputs = append(s.inputs, in)
 		s.mu.Unlock()
+	}
+	if in.onOriginSide && in.Origin.Unknown {
+		return dispatch.Result{}, cache.ErrBehind
 	}
 	if in.onOriginSide {
 		in.Value, in.Absent = in.Origin.Value, in.Origin.Absent
@@ -153,7 +173,8 @@ func (s *sides) weigh(from int) (Decision, error) {
 		s.inputs[i].onOriginSide = false
 
 		isYes := otherErr == nil && other.Allowed()
-		if isYes != wasYes && s.inputs[i].IsInDispute() {
+		isRevocation := !wasYes && s.inputs[i].Origin.Earlier // it counts at once
+		if isYes != wasYes && !isRevocation && s.inputs[i].IsInDispute() {
 			s.attempt.noteDecisive(&s.inputs[i].Input)
 		}
 		d, err = stricter(d, err, other, otherErr)
@@ -175,5 +196,6 @@ func stricter(a Decision, aErr error, b Decision, bErr error) (Decision, error) 
 	}
 	a.Freshness.State = max(a.Freshness.State, b.Freshness.State)
 	a.Freshness.Age = max(a.Freshness.Age, b.Freshness.Age)
+	a.tears = append(a.tears, b.tears...)
 	return a, nil
 }

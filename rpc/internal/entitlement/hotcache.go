@@ -69,7 +69,7 @@ func (s *Service) decideManyFromCopies(q Question, operations []string) (all Dec
 func (s *Service) verdictOfCopies(q *Question, r *hot.Reader,
 	inputs []dispatch.Input) (_ decision.Verdict, _ []dispatch.Input, ok bool) {
 	v, inputs, err := s.applyToCopies(q, r, inputs)
-	return v, inputs, err == nil && r.Tenant.IsValid()
+	return v, inputs, err == nil && r.IsValid()
 }
 
 // applyToCopies applies the rules to copies. It appends the inputs that it does not have yet.

@@ -26,7 +26,7 @@ type readInput func(request.Key) (dispatch.Result, error)
 // decideFromMemory decides without waiting, or returns [ErrNotInMemory]. It activates the tenant.
 func (s *Service) decideFromMemory(q *Question) (Decision, error) {
 	d, err := s.decideFromEntries(q)
-	if err == nil && s.needsSecondTry(q, &d.Verdict) {
+	if err == nil && (len(d.tears) > 0 || s.needsSecondTry(q, &d.Verdict)) {
 		return Decision{}, ErrNotInMemory
 	}
 	return d, err
@@ -83,7 +83,11 @@ func (s *Service) decideFromReads(ctx context.Context, q *Question,
 		return s.decide(q, settings, inputs, read)
 	}
 	err = s.untilAgreed(ctx, q, mayForward, &d.Freshness, func(a *attempt) (err error) {
-		d, err = a.weigh(a.read, decide)
+		read := a.read
+		if q.Type == decision.Price { // it has no user to allow, so it shows an event at once
+			read = withoutEarlierSide(read)
+		}
+		d, err = a.weigh(read, decide)
 		d.isDisputed = len(a.decisive) > 0
 		return err
 	})
@@ -99,7 +103,8 @@ func (s *Service) reader(ctx context.Context, b dispatch.Bounds, mayForward bool
 }
 
 // skippingBalance returns a reader that leaves out the balance, if memory shows that the question
-// can do without it. It repeats that cost, so a new price cannot meet a skipped balance.
+// can do without it. The given reader repeats its answers, so a new price cannot meet a skipped
+// balance.
 func (s *Service) skippingBalance(q *Question, o decision.Options, read readInput) readInput {
 	if q.Bounds.ShowsEverything() || !s.dispatcher.HasTenant(q.Tenant) {
 		return read
@@ -112,19 +117,17 @@ func (s *Service) skippingBalance(q *Question, o decision.Options, read readInpu
 		}
 		return res, nil
 	}
-	var cost dispatch.Input
-	lookUp := func(name decision.Input) (decision.Document, bool, error) {
-		cost = s.input(q, fromMemory, name)
-		return decision.Document{JSON: cost.Value}, !cost.Absent, cost.Err
+	isFreeIn := func(source readInput) bool {
+		return q.SkipsBalance(o, func(name decision.Input) (decision.Document, bool, error) {
+			cost := s.input(q, source, name)
+			return decision.Document{JSON: cost.Value}, !cost.Absent, cost.Err
+		})
 	}
-	if !q.SkipsBalance(o, lookUp) {
+	if !isFreeIn(fromMemory) || !isFreeIn(read) {
 		return read
 	}
 	return func(k request.Key) (dispatch.Result, error) {
-		switch {
-		case k == cost.Key:
-			return cost.Result, nil
-		case k.Kind == decision.KindCreditBalance:
+		if k.Kind == decision.KindCreditBalance {
 			return dispatch.Result{}, errNotNeeded
 		}
 		return read(k)
@@ -163,14 +166,17 @@ func (s *Service) input(q *Question, read readInput, name decision.Input) (in di
 	return in
 }
 
-// decide applies the rules, and counts their inputs as answers.
+// decide applies the rules, and counts their inputs as answers unless the yes is torn.
 func (s *Service) decide(q *Question, settings decision.Settings, inputs []dispatch.Input,
 	read readInput) (d Decision, err error) {
 	d.Verdict, inputs, err = s.applyRules(q, settings, inputs, read)
-	if err == nil {
+	if err != nil {
+		return d, err
+	}
+	if d.tears = s.findTears(q, settings, &d.Verdict, inputs, read); len(d.tears) == 0 {
 		d.Freshness = s.dispatcher.Combine(inputs, !q.SkipsToken)
 	}
-	return d, err
+	return d, nil
 }
 
 // applyRules returns a verdict. It reads and appends the inputs that it does not have yet.

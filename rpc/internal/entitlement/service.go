@@ -21,6 +21,7 @@ type Service struct {
 	settings    func() decision.Settings
 	strangers   *strangers
 	secondTries secondTries
+	mends       prometheus.Counter
 	log         *Log
 
 	copies *hot.Store
@@ -44,7 +45,7 @@ func New(cfg Config) *Service {
 	return &Service{
 		dispatcher: cfg.Dispatcher, names: cfg.Names, settings: cfg.Settings, log: cfg.Log,
 		strangers: newStrangers(), secondTries: newSecondTries(cfg.Registerer),
-		copies: cfg.Copies, unaudited: cfg.Dispatcher.WithAudit(nil),
+		mends: newMends(cfg.Registerer), copies: cfg.Copies, unaudited: cfg.Dispatcher.WithAudit(nil),
 	}
 }
 

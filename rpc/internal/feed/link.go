@@ -221,6 +221,8 @@ func (l *link) receive(res *tenantryv1.FollowResponse) error {
 			if err := f.receiveRenewal(u.GetRenewal(), at, now); err != nil {
 				return err
 			}
+		case u.GetFenceMark() != 0:
+			f.endFence(u.GetFenceMark())
 		case u.GetMessage() == nil:
 			f.ended(u.GetMoved(), now)
 		default:

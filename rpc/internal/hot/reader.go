@@ -58,9 +58,10 @@ func (e *entry) resultAt(now time.Time) dispatch.Result {
 type Reader struct {
 	Tenant *Tenant
 
-	now    time.Time
-	used   []*slot
-	buffer [8]*slot
+	now       time.Time
+	newInputs uint64 // of the tenant, at the start
+	used      []*slot
+	buffer    [8]*slot
 }
 
 // Reader returns a reader, or nil unless the tenant is hot and its copies count at the given time.
@@ -69,7 +70,7 @@ func (s *Store) Reader(tenant string, now time.Time) *Reader {
 	if t == nil {
 		return nil
 	}
-	r := &Reader{Tenant: t, now: now}
+	r := &Reader{Tenant: t, now: now, newInputs: t.newInputs.Load()}
 	r.used = r.buffer[:0]
 	return r
 }
@@ -83,6 +84,11 @@ func (r *Reader) Read(k request.Key) (_ dispatch.Result, ok bool) {
 	}
 	r.used = append(r.used, s)
 	return e.resultAt(r.now), true
+}
+
+// IsValid reports whether the copies that it has read were there together (C15), and still count.
+func (r *Reader) IsValid() bool {
+	return r.Tenant.newInputs.Load() == r.newInputs && r.Tenant.IsValid()
 }
 
 // CountHit counts a request that the copies have answered, with its number of decisions.

@@ -3,6 +3,7 @@ package hot
 import (
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/tenantry/tenantry/rpc/internal/decision"
@@ -20,6 +21,8 @@ type Tenant struct {
 	definitions definition.Set // when it became hot
 	began       time.Time
 	reads       reads
+	// newInputs rises before an input other than a balance gets a copy; see [Reader.IsValid].
+	newInputs atomic.Uint64
 
 	decisions, plainReads account
 	changes               changeAccount
@@ -83,6 +86,9 @@ func (t *Tenant) addSlot(k request.Key, now time.Time) *slot {
 func (t *Tenant) set(s *slot, e *entry) {
 	s.isInput = s.isInput || e.isInput
 	s.setAt = time.Now()
+	if e.isInput && s.name.Kind != decision.KindCreditBalance {
+		t.newInputs.Add(1)
+	}
 	s.copy.Store(e)
 	t.resize(s, cap(e.Value))
 	t.pools[rankOf(s, e)].take(s)

@@ -56,13 +56,24 @@ func (s *session) read(ctx context.Context, m *tenantryv1.SessionRead) {
 	r.asksInputs = s.claimInputs(&r)
 	if !isNew && !r.asksInputs && s.cfg.Dispatcher.HasTenant(r.key.Tenant) {
 		var res dispatch.Result
-		if s.cfg.Dispatcher.ReadSmall(&r.key, &bounds, &res) {
+		if s.cfg.Dispatcher.ReadSmall(&r.key, &bounds, &res) && !r.overtakesFeed(&res) {
 			r.asOf = r.start
 			s.answer(&r, &res, nil, nil)
 			return
 		}
 	}
 	s.readLater(ctx, r, bounds, isNew)
+}
+
+// overtakesFeed reports whether the client could keep a value only after a wait.
+func (r *read) overtakesFeed(res *dispatch.Result) bool {
+	if r.follower == nil || res.Settles == 0 {
+		return false
+	}
+	feeds := r.follower.session.cfg.Feeds
+	feeds.Lock()
+	defer feeds.Unlock()
+	return r.follower.feed.IsBehind(res)
 }
 
 // traceHeader returns the trace context of a read as a call would have it, or nil.
@@ -89,6 +100,9 @@ func (s *session) readLater(ctx context.Context, r read, bounds dispatch.Bounds,
 		ctx, room := limit.Fork(ctx)
 		res, err := s.readAnywhere(ctx, r.key, bounds)
 		r.asOf = time.Now()
+		if r.follower != nil {
+			r.follower.feed.CatchUp(ctx, &res)
+		}
 		awaitInputs(ctx)
 		s.answer(&r, &res, err, func() { room.Release(); s.waiters.leave(tenant) })
 		s.out.flush()

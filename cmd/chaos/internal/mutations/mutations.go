@@ -46,7 +46,7 @@ func mutations() []mutation {
 		disputeMutations(), decisionMutations(), currentMutations(), timeMutations(), cacheMutations(),
 		shortcutMutations(), confirmMutations(), queueMutations(), spellingMutations(),
 		postgresMutations(), deriveMutations(), changeMutations(), graceMutations(), retryMutations(),
-		outageMutations(), balanceMutations(),
+		outageMutations(), balanceMutations(), grantMutations(), spanMutations(),
 		originMutations(), loanMutations())
 }
 

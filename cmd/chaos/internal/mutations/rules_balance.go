@@ -40,39 +40,9 @@ func balanceMutations() []mutation {
 			unitTest{"cache", "TestDebitDuringALateCheckCountsAtOnce"},
 		},
 		{
-			"balance-limit", "C15: no outage prolongs a balance whose check has waited",
-			[]edit{swap(file, "min(d.Expires, e.Verified.Add(s.uncheckedFor()))", "d.Expires")},
-			unitTest{"cache", "TestReplayedBalanceLapses"},
-		},
-		{
-			"balance-second-replay", "C15: nor the next event's value",
-			[]edit{never("cache/event.go", "s.isDeferred(ev.old)")},
-			unitTest{"cache", "TestSecondReplayOfABalanceLapses"},
-		},
-		{
-			"balance-recheck", "C15: nor a value whose recheck has waited",
-			[]edit{swap(file, "e.State != table.Trusted || e.AwaitsCheck()", "e.State != table.Trusted")},
-			unitTest{"cache", "TestBalanceWithADeferredRecheckLapses"},
-		},
-		{
-			"balance-short-ttl", "C9: a short TTL is no sign that a check has waited",
-			[]edit{always(file, "s.kind.TTL/10*9 > s.uncheckedFor()")},
-			unitTest{"cache", "TestBalanceWithAShortTTLKeepsItsGrace"},
-		},
-		{
-			"balance-stand-in", "C9: a lapsed balance stands in for nothing",
-			[]edit{never("cache/freshness.go", "s.hasLapsed(e, now)")},
-			unitTest{"cache", "TestReplayedBalanceLapses"},
-		},
-		{
-			"balance-export", "C7: an export has no lapsed balance",
-			[]edit{never("cache/handoff.go", "s.hasLapsed(e, now)")},
-			unitTest{"cache", "TestLapsedBalanceIsExportedWithoutItsValue"},
-		},
-		{
 			"balance-leader", "C4: the leader confirms only the value of the event",
 			[]edit{never(file, "!e.Has(a.Value, a.Absent)")},
-			unitTest{"cache", "TestLeaderConfirmsALapsedBalance"},
+			unitTest{"cache", "TestLeaderConfirmsAnOverdueBalance"},
 		},
 	}
 }

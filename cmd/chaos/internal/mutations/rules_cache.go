@@ -94,32 +94,32 @@ func cacheMutations() []mutation {
 func queueMutations() []mutation {
 	return []mutation{
 		{
-			"overdue", "C15: an overdue check ends the trust in its entry",
+			"overdue", "C4: an overdue check ends the trust in its entry",
 			[]edit{always("cache/freshness.go", "!e.Next.IsCheck()")},
 			unitTest{"cache", "TestOverdueCheckEndsTheTrust"},
 		},
 		{
-			"overdue-copy", "C15: a copy ends when the check of its entry is overdue",
+			"overdue-copy", "C4: a copy ends when the check of its entry is overdue",
 			[]edit{skip("cache/read.go", "end = min(end, s.overdueAt(e))")},
 			unitTest{"cache", "TestOverdueCheckEndsTheTrust"},
 		},
 		{
-			"overdue-import", "C15: an import puts off no check",
+			"overdue-import", "C4: an import puts off no check",
 			[]edit{never("cache/import.go", "x.FromEvent && x.Unsettled")},
 			unitTest{"cache", "TestImportPutsOffNoCheck"},
 		},
 		{
-			"overdue-full", "C15: a full queue is no outage",
+			"overdue-full", "C4: a full queue is no outage",
 			[]edit{never("cache/reread.go", "err != nil && !isExcused")},
 			unitTest{"cache", "TestOnlyAFailingOriginExcusesACheck"},
 		},
 		{
-			"overdue-revoked", "C15: a revoked read is no check",
+			"overdue-revoked", "C4: a revoked read is no check",
 			[]edit{never("cache/reread.go", "res.revoked")},
 			unitTest{"cache", "TestRevokedCheckBringsNoTrustBack"},
 		},
 		{
-			"turns", "C15: the due reads of one tenant do not wait behind those of another",
+			"turns", "C4: the due reads of one tenant do not wait behind those of another",
 			[]edit{always("cache/reread.go", "s.kind.ListOnly")},
 			unitTest{"cache", "TestTenantsTakeTurns"},
 		},

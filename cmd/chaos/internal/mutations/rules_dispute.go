@@ -19,12 +19,12 @@ func disputeMutations() []mutation {
 			unitTest{"cache", "TestRolledBackEventIsFound"},
 		},
 		{
-			"endless-burst", "C15: later events put off no check",
+			"endless-burst", "C4: later events put off no check",
 			[]edit{never("cache/rollback.go", "d.Next == due.Rollback")},
 			unitTest{"cache", "TestEventsNeverPutOffACheck"},
 		},
 		{
-			"revoked-check", "C15: a revoked check can begin a dispute",
+			"revoked-check", "C4: a revoked check can begin a dispute",
 			[]edit{never("cache/revoked.go", "r.failsCheck(s, c)")},
 			unitTest{"cache", "TestEventsNeverPutOffACheck"},
 		},

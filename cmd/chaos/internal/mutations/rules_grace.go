@@ -19,7 +19,7 @@ func graceMutations() []mutation {
 		},
 		{
 			"grace-known-old", "C9: no grace covers a value that an event has declared old",
-			[]edit{never(oldFile, "!e.Is(table.Trusted, table.Provisional)")},
+			[]edit{never(oldFile, "!e.IsValid() || e.State == table.Disputed")},
 			trial{"origin-500", withGrace(checker.RuleKnownOld)},
 		},
 		{

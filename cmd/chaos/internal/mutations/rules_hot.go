@@ -90,7 +90,7 @@ func hotMutations() []mutation {
 		},
 		{
 			"hot-reload", "C17: no decision mixes copies with the settings after a reload",
-			[]edit{swap(hotCopies, "err == nil && r.Tenant.IsValid()", "err == nil")},
+			[]edit{swap(hotCopies, "err == nil && r.IsValid()", "err == nil")},
 			unitTest{"rpc", "TestReloadInTheMiddleOfADecisionFromCopies"},
 		},
 		{

@@ -188,6 +188,7 @@ func cacheKind(id int, spec *kindSpec) *cache.Kind {
 		HasTopics:   len(spec.Topics) > 0,
 		CheckEvents: grantsAccess(spec.Name),
 	}
+	k.IsInput = k.CheckEvents || k.Debited || spec.Name == "credit-config"
 	if spec.grantsPermissions() {
 		k.Restriction = someExceptions
 	}

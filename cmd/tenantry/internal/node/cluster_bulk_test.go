@@ -66,31 +66,31 @@ func serveBulk(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// The yes must end with the check, well before that check would be overdue.
+// The no of a wrong event must be in dispute after its check, well before that would be overdue.
 func TestBulkChangeDelaysNoCheckOfAnotherTenant(t *testing.T) {
 	const confirmation, rollback = 200 * time.Millisecond, 2150 * time.Millisecond
-	active := fmt.Sprintf(bulkUser, "bob", "active")
+	suspended := fmt.Sprintf(bulkUser, "ann", "suspended")
 	wrongEvents := []struct {
-		tenant, topic, event, user, operation string
-		due                                   time.Duration
+		tenant, topic, event string
+		due                  time.Duration
 	}{
-		{"replayed", "users", `{"data":` + active + `}`, "bob", "crm.leads.create", confirmation},
-		{"undone", "users", `{"version":6,"data":` + active + `}`, "bob", "crm.leads.create", rollback},
-		{"plan", "plans", `{"version":6,"data":{"permissions":["crm.*"]}}`, "ann", "crm.run", rollback},
+		{"replayed", "users", `{"data":` + suspended + `}`, confirmation},
+		{"undone", "users", `{"version":6,"data":` + suspended + `}`, rollback},
+		{"plan", "plans", `{"version":6,"data":{"permissions":[]}}`, rollback},
 	}
 	inBubble(t, 1, func(c *testCluster) {
 		go http.Serve(c.outside.listen(bulkOriginAddr), http.HandlerFunc(serveBulk))
-		want := func(allowed bool, tenant, user, operation string) {
+		want := func(allowed bool, tenant string) {
 			c.Helper()
-			a, err := c.nodes[0].client.Authorize(c.Context(), tenant, operation, user)
+			a, err := c.nodes[0].client.Authorize(c.Context(), tenant, "crm.leads.create", "ann")
 			if err != nil || a.Allowed != allowed {
 				c.Errorf("tenant %s: got %v %v, %v, want %v", tenant, a.Allowed, a.Reasons, err, allowed)
 			}
 		}
-		want(true, "big", "ann", "crm.leads.create")
+		want(true, "big")
 		for range 2 { // the first read of a plan may precede the subscription
 			for _, e := range wrongEvents {
-				want(true, e.tenant, "ann", "crm.leads.create")
+				want(true, e.tenant)
 			}
 			time.Sleep(15 * time.Second)
 		}
@@ -102,9 +102,14 @@ func TestBulkChangeDelaysNoCheckOfAnotherTenant(t *testing.T) {
 		for _, e := range wrongEvents {
 			c.bus.publish(e.tenant, e.topic, e.event)
 			time.Sleep(e.due)
-			want(true, e.tenant, e.user, e.operation)
-			time.Sleep(2 * bulkItemTime)
-			want(false, e.tenant, e.user, e.operation)
+			for _, isDisputed := range []bool{false, true} { // a decision in dispute waits
+				start := time.Now()
+				want(false, e.tenant)
+				if took := time.Since(start); (took >= defaults.Origin.Timeout) != isDisputed {
+					c.Errorf("tenant %s: took %v, want a dispute: %t", e.tenant, took, isDisputed)
+				}
+				time.Sleep(2 * bulkItemTime)
+			}
 		}
 	}, withBulkOrigin(t), WithoutAudits)
 }

@@ -49,19 +49,24 @@ func (c *testCluster) wantCredits(from *client.Client, credits uint64, want bool
 	return time.Since(began)
 }
 
-// wantNoReads runs a part of a test that must not read the origin.
-func (c *testCluster) wantNoReads(part func()) {
+// wantNoExtraReads runs a part of a test that may read the origin only once for each payment.
+func (c *testCluster) wantNoExtraReads(part func()) {
 	c.Helper()
-	before := c.origin.readCount()
+	extraReads := func() int {
+		c.origin.mu.Lock()
+		defer c.origin.mu.Unlock()
+		return c.origin.reads - len(c.origin.replaced["t"])
+	}
+	before := extraReads()
 	part()
-	if reads := c.origin.readCount() - before; reads > 0 {
-		c.Errorf("%d reads of the origin, want none", reads)
+	if reads := extraReads() - before; reads > 0 {
+		c.Errorf("%d more reads of the origin than payments", reads)
 	}
 }
 
 func TestCurrentShowsTheLastEvent(t *testing.T) {
 	withPayer(t, 3, func(c *testCluster) {
-		c.wantNoReads(func() {
+		c.wantNoExtraReads(func() {
 			for _, n := range c.serving() {
 				c.wantCredits(n.client, c.pay(), false)
 				c.wantCredits(n.client.WithCurrent(), c.pay(), true)
@@ -96,7 +101,7 @@ func TestCurrentReadsShareProofs(t *testing.T) {
 	withPayer(t, 1, func(c *testCluster) {
 		c.bus.delay.Store(0)
 		before, end := c.bus.pings.Load(), time.Now().Add(2*time.Second)
-		c.wantNoReads(func() {
+		c.wantNoExtraReads(func() {
 			var callers sync.WaitGroup
 			for range 8 {
 				callers.Go(func() {
@@ -142,7 +147,7 @@ func TestPaymentsWorkBehindSlowFences(t *testing.T) {
 
 func TestPaymentWorksAtOnce(t *testing.T) {
 	withPayer(t, 3, func(c *testCluster) {
-		c.wantNoReads(func() {
+		c.wantNoExtraReads(func() {
 			for _, n := range c.serving() {
 				c.wantCredits(n.client, c.pay(), true)
 				c.wantCredits(n.client, 1000, false)
@@ -159,7 +164,7 @@ func TestFirstNoStandsWithoutAProof(t *testing.T) {
 		from := c.serving()[0].client
 		c.bus.delay.Store(int64(900 * time.Millisecond))
 		time.Sleep(100 * time.Millisecond)
-		c.wantNoReads(func() {
+		c.wantNoExtraReads(func() {
 			c.wantCredits(from, 1000, false)
 			ctx, cancel := context.WithTimeout(c.Context(), 50*time.Millisecond)
 			defer cancel()
@@ -172,7 +177,7 @@ func TestFirstNoStandsWithoutAProof(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.wantCredits(from, 1000, false)
 		time.Sleep(time.Second)
-		c.wantNoReads(func() { c.wantCredits(from, 1000, false) })
+		c.wantNoExtraReads(func() { c.wantCredits(from, 1000, false) })
 	}, confirmingNoes)
 }
 

@@ -105,6 +105,8 @@ func TestBusyWalletGetsItsCopyBack(t *testing.T) {
 		t.Run(fmt.Sprint(delay), func(t *testing.T) {
 			withHotCluster(t, unaudited, 1, func(h *hotCluster) {
 				h.service.edit(h.tenant, func(t *crmTenant) { t.users[0].credits = 1e6 })
+				h.service.debit(h.tenant, 0, 3) // the nodes see a top-up
+				time.Sleep(time.Second)
 				h.owner.peerDelay.Store(int64(delay))
 				h.second.peerDelay.Store(int64(delay))
 				h.heat(func() { h.authorize(0, 3, "") })

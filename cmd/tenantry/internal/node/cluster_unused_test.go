@@ -236,7 +236,7 @@ func TestReplayedTopUpOfAnUnusedBalance(t *testing.T) {
 		isDown bool
 		want   string
 	}{
-		"before the limit":       {4100 * time.Millisecond, false, "allowed PROVISIONAL"},
+		"before its check":       {4100 * time.Millisecond, false, "denied PROVISIONAL, waits"},
 		"in the dispute":         {4300 * time.Millisecond, false, "denied PROVISIONAL, waits"},
 		"after max_lag":          {time.Minute, false, "denied FRESH, waits"},
 		"while the origin fails": {4300 * time.Millisecond, true, "unavailable"},

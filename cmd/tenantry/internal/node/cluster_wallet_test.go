@@ -238,8 +238,9 @@ func TestEventsKeepABalanceInUse(t *testing.T) {
 		for _, owner := range w.nodes[1:] { // the balance of the activation has lasted only for max_lag
 			w.wantStatus(owner, http.StatusForbidden)
 		}
-		w.wantReads(0, func() {
-			for credits, status := range map[int]int{100: http.StatusOK, 99: http.StatusForbidden} {
+		w.wantReads(1, func() { // for the top-up
+			for _, credits := range []int{100, 99} {
+				status := map[int]int{100: http.StatusOK, 99: http.StatusForbidden}[credits]
 				w.publish(withBoth, w.commit(credits), credits)
 				time.Sleep(time.Minute)
 				for _, n := range w.nodes {

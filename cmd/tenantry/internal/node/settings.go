@@ -155,7 +155,7 @@ func (n *Node) apply(s *settings) {
 	wakeup.Poke(n.applied)
 }
 
-// activeStatuses returns the statuses of users who may run operations.
+// decisionSettings returns the settings of decisions that are in force.
 func (n *Node) decisionSettings() rpc.DecisionSettings {
 	s := n.settings.Load()
 	return rpc.DecisionSettings{

@@ -93,8 +93,13 @@ type FollowCommand struct {
 	// itself is no use of the tenant: it activates none, and counts against no limit.
 	ReportsReads bool `protobuf:"varint,6,opt,name=reports_reads,json=reportsReads,proto3" json:"reports_reads,omitempty"`
 	// The watch whose copies have served the reads. The other fields are empty.
-	ReadsOf       uint64         `protobuf:"varint,7,opt,name=reads_of,json=readsOf,proto3" json:"reads_of,omitempty"`
-	Reads         []*FollowReads `protobuf:"bytes,8,rep,name=reads,proto3" json:"reads,omitempty"`
+	ReadsOf uint64         `protobuf:"varint,7,opt,name=reads_of,json=readsOf,proto3" json:"reads_of,omitempty"`
+	Reads   []*FollowReads `protobuf:"bytes,8,rep,name=reads,proto3" json:"reads,omitempty"`
+	// Asks the watch with this ID to send all changes of inputs that were committed so far,
+	// and then the mark. Marks rise, from 1. Without a proof, there is no answer. The other
+	// fields are empty.
+	FenceOf       uint64 `protobuf:"varint,9,opt,name=fence_of,json=fenceOf,proto3" json:"fence_of,omitempty"`
+	FenceMark     int64  `protobuf:"varint,10,opt,name=fence_mark,json=fenceMark,proto3" json:"fence_mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -183,6 +188,20 @@ func (x *FollowCommand) GetReads() []*FollowReads {
 		return x.Reads
 	}
 	return nil
+}
+
+func (x *FollowCommand) GetFenceOf() uint64 {
+	if x != nil {
+		return x.FenceOf
+	}
+	return 0
+}
+
+func (x *FollowCommand) GetFenceMark() int64 {
+	if x != nil {
+		return x.FenceMark
+	}
+	return 0
 }
 
 // FollowReads are the reads of one kind that copies have served since the last report.
@@ -350,16 +369,18 @@ func (x *FollowResponse) GetDefinitions() map[string]uint64 {
 type FollowUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	// A change has a value only with ttl_ms. An update without a message, inputs, or a
-	// renewal ends the watch.
+	// A change has a value only with ttl_ms. An update without a message, inputs, a
+	// renewal, or a mark ends the watch.
 	Message *WatchResponse `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// Set if a copy of the changed entry may be kept that long.
 	TtlMs uint64 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// The watch has ended, and another owner may go on from its position.
 	Moved bool `protobuf:"varint,4,opt,name=moved,proto3" json:"moved,omitempty"`
 	// Has no copies if the tenant is too large, or still loads.
-	Inputs        *SessionInputs  `protobuf:"bytes,5,opt,name=inputs,proto3" json:"inputs,omitempty"`
-	Renewal       *SessionRenewal `protobuf:"bytes,6,opt,name=renewal,proto3" json:"renewal,omitempty"`
+	Inputs  *SessionInputs  `protobuf:"bytes,5,opt,name=inputs,proto3" json:"inputs,omitempty"`
+	Renewal *SessionRenewal `protobuf:"bytes,6,opt,name=renewal,proto3" json:"renewal,omitempty"`
+	// Answers the command with this mark, and all earlier ones.
+	FenceMark     int64 `protobuf:"varint,7,opt,name=fence_mark,json=fenceMark,proto3" json:"fence_mark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -436,6 +457,13 @@ func (x *FollowUpdate) GetRenewal() *SessionRenewal {
 	return nil
 }
 
+func (x *FollowUpdate) GetFenceMark() int64 {
+	if x != nil {
+		return x.FenceMark
+	}
+	return 0
+}
+
 var File_tenantry_v1_feed_proto protoreflect.FileDescriptor
 
 const file_tenantry_v1_feed_proto_rawDesc = "" +
@@ -443,7 +471,7 @@ const file_tenantry_v1_feed_proto_rawDesc = "" +
 	"\x16tenantry/v1/feed.proto\x12\vtenantry.v1\x1a\x17tenantry/v1/cache.proto\x1a\x19tenantry/v1/session.proto\"]\n" +
 	"\rFollowRequest\x126\n" +
 	"\bcommands\x18\x01 \x03(\v2\x1a.tenantry.v1.FollowCommandR\bcommands\x12\x14\n" +
-	"\x05clock\x18\x02 \x01(\x03R\x05clock\"\xfc\x01\n" +
+	"\x05clock\x18\x02 \x01(\x03R\x05clock\"\xb6\x02\n" +
 	"\rFollowCommand\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x1a\n" +
@@ -452,7 +480,11 @@ const file_tenantry_v1_feed_proto_rawDesc = "" +
 	"\tinputs_of\x18\x05 \x01(\x04R\binputsOf\x12#\n" +
 	"\rreports_reads\x18\x06 \x01(\bR\freportsReads\x12\x19\n" +
 	"\breads_of\x18\a \x01(\x04R\areadsOf\x12.\n" +
-	"\x05reads\x18\b \x03(\v2\x18.tenantry.v1.FollowReadsR\x05reads\"K\n" +
+	"\x05reads\x18\b \x03(\v2\x18.tenantry.v1.FollowReadsR\x05reads\x12\x19\n" +
+	"\bfence_of\x18\t \x01(\x04R\afenceOf\x12\x1d\n" +
+	"\n" +
+	"fence_mark\x18\n" +
+	" \x01(\x03R\tfenceMark\"K\n" +
 	"\vFollowReads\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x12\n" +
@@ -468,14 +500,16 @@ const file_tenantry_v1_feed_proto_rawDesc = "" +
 	"\vdefinitions\x18\a \x03(\v2,.tenantry.v1.FollowResponse.DefinitionsEntryR\vdefinitions\x1a>\n" +
 	"\x10DefinitionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\xec\x01\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\x8b\x02\n" +
 	"\fFollowUpdate\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x124\n" +
 	"\amessage\x18\x02 \x01(\v2\x1a.tenantry.v1.WatchResponseR\amessage\x12\x15\n" +
 	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\x12\x14\n" +
 	"\x05moved\x18\x04 \x01(\bR\x05moved\x122\n" +
 	"\x06inputs\x18\x05 \x01(\v2\x1a.tenantry.v1.SessionInputsR\x06inputs\x125\n" +
-	"\arenewal\x18\x06 \x01(\v2\x1b.tenantry.v1.SessionRenewalR\arenewal2X\n" +
+	"\arenewal\x18\x06 \x01(\v2\x1b.tenantry.v1.SessionRenewalR\arenewal\x12\x1d\n" +
+	"\n" +
+	"fence_mark\x18\a \x01(\x03R\tfenceMark2X\n" +
 	"\x0fFeedPeerService\x12E\n" +
 	"\x06Follow\x12\x1a.tenantry.v1.FollowRequest\x1a\x1b.tenantry.v1.FollowResponse(\x010\x01B?Z=github.com/tenantry/tenantry/proto/gen/tenantry/v1;tenantryv1b\x06proto3"
 

@@ -134,7 +134,7 @@ func (x Entry_Form) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Entry_Form.Descriptor instead.
 func (Entry_Form) EnumDescriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{12, 0}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13, 0}
 }
 
 type PeerServiceGetRequest struct {
@@ -408,11 +408,13 @@ func (x *PeerRead) GetPatienceMs() uint32 {
 	return 0
 }
 
-// PeerCurrent marks a read whose client asked for a current answer.
+// PeerCurrent marks a read that needs a current answer.
 type PeerCurrent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The max_age that the client set, if any.
-	MaxAge        *durationpb.Duration `protobuf:"bytes,1,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	MaxAge *durationpb.Duration `protobuf:"bytes,1,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	// The calling node only extends the span of an input. Any fence will do.
+	ExtendsSpan   bool `protobuf:"varint,2,opt,name=extends_span,json=extendsSpan,proto3" json:"extends_span,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -452,6 +454,13 @@ func (x *PeerCurrent) GetMaxAge() *durationpb.Duration {
 		return x.MaxAge
 	}
 	return nil
+}
+
+func (x *PeerCurrent) GetExtendsSpan() bool {
+	if x != nil {
+		return x.ExtendsSpan
+	}
+	return false
 }
 
 // PeerQuestion is a question of EntitlementService.
@@ -717,7 +726,8 @@ type PeerResult struct {
 	ForDecision bool `protobuf:"varint,5,opt,name=for_decision,json=forDecision,proto3" json:"for_decision,omitempty"`
 	// The answer to a question. result has its freshness, or an error instead.
 	Verdict *PeerVerdict `protobuf:"bytes,6,opt,name=verdict,proto3" json:"verdict,omitempty"`
-	// What the origin shows while it contradicts result. Only for both_sides.
+	// The other side while the origin contradicts result, or has yet to show what it grants.
+	// Only for both_sides.
 	OriginSide *PeerSide `protobuf:"bytes,7,opt,name=origin_side,json=originSide,proto3" json:"origin_side,omitempty"`
 	// The node's own hash for the read. If it conflicts with definition_hash of the
 	// read, no other field is set.
@@ -733,7 +743,9 @@ type PeerResult struct {
 	IsSettled bool `protobuf:"varint,11,opt,name=is_settled,json=isSettled,proto3" json:"is_settled,omitempty"`
 	// The node knows that each lower version of the entry is old. Only with an error, or with
 	// an answer that is not FRESH. Release 0.8.0 sends 0.
-	Floor         uint64 `protobuf:"varint,12,opt,name=floor,proto3" json:"floor,omitempty"`
+	Floor uint64 `protobuf:"varint,12,opt,name=floor,proto3" json:"floor,omitempty"`
+	// Only for an input of decisions. Without for_decision, only if it has a start.
+	Span          *PeerSpan `protobuf:"bytes,13,opt,name=span,proto3" json:"span,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -845,19 +857,113 @@ func (x *PeerResult) GetFloor() uint64 {
 	return 0
 }
 
-// PeerSide is the origin's side of a dispute.
+func (x *PeerResult) GetSpan() *PeerSpan {
+	if x != nil {
+		return x.Span
+	}
+	return nil
+}
+
+// PeerSpan is the time in which the origin is known to have allowed all that a value allows.
+// A yes needs the spans of its inputs to overlap. The times are nanoseconds on a clock that
+// shows one minute when the node writes the message. 0 stands for no time.
+type PeerSpan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The value had been committed by then.
+	Since int64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	// The earliest proof that covers all changes of that commit.
+	Settles int64 `protobuf:"varint,2,opt,name=settles,proto3" json:"settles,omitempty"`
+	// The value still held at the start of this origin read, and at this proof.
+	Read   int64 `protobuf:"varint,3,opt,name=read,proto3" json:"read,omitempty"`
+	Proven int64 `protobuf:"varint,4,opt,name=proven,proto3" json:"proven,omitempty"`
+	// The state before a span that has not settled.
+	Earlier       *PeerSide `protobuf:"bytes,5,opt,name=earlier,proto3" json:"earlier,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerSpan) Reset() {
+	*x = PeerSpan{}
+	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerSpan) ProtoMessage() {}
+
+func (x *PeerSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerSpan.ProtoReflect.Descriptor instead.
+func (*PeerSpan) Descriptor() ([]byte, []int) {
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *PeerSpan) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *PeerSpan) GetSettles() int64 {
+	if x != nil {
+		return x.Settles
+	}
+	return 0
+}
+
+func (x *PeerSpan) GetRead() int64 {
+	if x != nil {
+		return x.Read
+	}
+	return 0
+}
+
+func (x *PeerSpan) GetProven() int64 {
+	if x != nil {
+		return x.Proven
+	}
+	return 0
+}
+
+func (x *PeerSpan) GetEarlier() *PeerSide {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
+// PeerSide is a state of an item that a yes needs besides the event's.
 type PeerSide struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Value []byte                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
 	// The item does not exist.
-	Absent        bool `protobuf:"varint,2,opt,name=absent,proto3" json:"absent,omitempty"`
+	Absent bool `protobuf:"varint,2,opt,name=absent,proto3" json:"absent,omitempty"`
+	// The origin has not contradicted the event. This state only precedes it.
+	Earlier bool `protobuf:"varint,3,opt,name=earlier,proto3" json:"earlier,omitempty"`
+	// The state is unknown, and gives no yes.
+	Unknown       bool `protobuf:"varint,4,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeerSide) Reset() {
 	*x = PeerSide{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -869,7 +975,7 @@ func (x *PeerSide) String() string {
 func (*PeerSide) ProtoMessage() {}
 
 func (x *PeerSide) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[7]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -882,7 +988,7 @@ func (x *PeerSide) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSide.ProtoReflect.Descriptor instead.
 func (*PeerSide) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PeerSide) GetValue() []byte {
@@ -895,6 +1001,20 @@ func (x *PeerSide) GetValue() []byte {
 func (x *PeerSide) GetAbsent() bool {
 	if x != nil {
 		return x.Absent
+	}
+	return false
+}
+
+func (x *PeerSide) GetEarlier() bool {
+	if x != nil {
+		return x.Earlier
+	}
+	return false
+}
+
+func (x *PeerSide) GetUnknown() bool {
+	if x != nil {
+		return x.Unknown
 	}
 	return false
 }
@@ -912,7 +1032,7 @@ type PeekRequest struct {
 
 func (x *PeekRequest) Reset() {
 	*x = PeekRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -924,7 +1044,7 @@ func (x *PeekRequest) String() string {
 func (*PeekRequest) ProtoMessage() {}
 
 func (x *PeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[8]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -937,7 +1057,7 @@ func (x *PeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekRequest.ProtoReflect.Descriptor instead.
 func (*PeekRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PeekRequest) GetNode() string {
@@ -974,7 +1094,7 @@ type PeekItem struct {
 
 func (x *PeekItem) Reset() {
 	*x = PeekItem{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1106,7 @@ func (x *PeekItem) String() string {
 func (*PeekItem) ProtoMessage() {}
 
 func (x *PeekItem) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[9]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1119,7 @@ func (x *PeekItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekItem.ProtoReflect.Descriptor instead.
 func (*PeekItem) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PeekItem) GetKind() string {
@@ -1033,7 +1153,7 @@ type PeekResponse struct {
 
 func (x *PeekResponse) Reset() {
 	*x = PeekResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1165,7 @@ func (x *PeekResponse) String() string {
 func (*PeekResponse) ProtoMessage() {}
 
 func (x *PeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[10]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1178,7 @@ func (x *PeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResponse.ProtoReflect.Descriptor instead.
 func (*PeekResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PeekResponse) GetResults() []*PeekResult {
@@ -1074,13 +1194,14 @@ type PeekResult struct {
 	// current.
 	Entry         *Entry          `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
 	State         Freshness_State `protobuf:"varint,2,opt,name=state,proto3,enum=tenantry.v1.Freshness_State" json:"state,omitempty"`
+	Span          *PeerSpan       `protobuf:"bytes,3,opt,name=span,proto3" json:"span,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PeekResult) Reset() {
 	*x = PeekResult{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1213,7 @@ func (x *PeekResult) String() string {
 func (*PeekResult) ProtoMessage() {}
 
 func (x *PeekResult) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[11]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1226,7 @@ func (x *PeekResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeekResult.ProtoReflect.Descriptor instead.
 func (*PeekResult) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{11}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PeekResult) GetEntry() *Entry {
@@ -1120,6 +1241,13 @@ func (x *PeekResult) GetState() Freshness_State {
 		return x.State
 	}
 	return Freshness_STATE_UNSPECIFIED
+}
+
+func (x *PeekResult) GetSpan() *PeerSpan {
+	if x != nil {
+		return x.Span
+	}
+	return nil
 }
 
 // Entry is one cache entry on its way between nodes.
@@ -1155,14 +1283,16 @@ type Entry struct {
 	// stale.
 	KnownOld bool `protobuf:"varint,13,opt,name=known_old,json=knownOld,proto3" json:"known_old,omitempty"`
 	// The origin may have lagged behind an event. The receiver verifies it again.
-	Unsettled     bool `protobuf:"varint,14,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
+	Unsettled bool `protobuf:"varint,14,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
+	// Time until the span of the value settles. Absent if it has.
+	SettlesIn     *durationpb.Duration `protobuf:"bytes,15,opt,name=settles_in,json=settlesIn,proto3" json:"settles_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1174,7 +1304,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[12]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1187,7 +1317,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{12}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Entry) GetKey() string {
@@ -1288,6 +1418,13 @@ func (x *Entry) GetUnsettled() bool {
 	return false
 }
 
+func (x *Entry) GetSettlesIn() *durationpb.Duration {
+	if x != nil {
+		return x.SettlesIn
+	}
+	return nil
+}
+
 // KindDefinition identifies a kind as it is configured on a node.
 type KindDefinition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1302,7 +1439,7 @@ type KindDefinition struct {
 
 func (x *KindDefinition) Reset() {
 	*x = KindDefinition{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1314,7 +1451,7 @@ func (x *KindDefinition) String() string {
 func (*KindDefinition) ProtoMessage() {}
 
 func (x *KindDefinition) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[13]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1327,7 +1464,7 @@ func (x *KindDefinition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KindDefinition.ProtoReflect.Descriptor instead.
 func (*KindDefinition) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{13}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KindDefinition) GetName() string {
@@ -1365,7 +1502,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1514,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[14]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1527,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{14}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExportRequest) GetNode() string {
@@ -1452,7 +1589,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1601,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[15]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1614,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ExportResponse) GetPart() isExportResponse_Part {
@@ -1548,7 +1685,7 @@ type ActivityRequest struct {
 
 func (x *ActivityRequest) Reset() {
 	*x = ActivityRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1697,7 @@ func (x *ActivityRequest) String() string {
 func (*ActivityRequest) ProtoMessage() {}
 
 func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[16]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1710,7 @@ func (x *ActivityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityRequest.ProtoReflect.Descriptor instead.
 func (*ActivityRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ActivityRequest) GetNode() string {
@@ -1605,7 +1742,7 @@ type TenantActivity struct {
 
 func (x *TenantActivity) Reset() {
 	*x = TenantActivity{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1754,7 @@ func (x *TenantActivity) String() string {
 func (*TenantActivity) ProtoMessage() {}
 
 func (x *TenantActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[17]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1767,7 @@ func (x *TenantActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantActivity.ProtoReflect.Descriptor instead.
 func (*TenantActivity) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{17}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TenantActivity) GetTenant() string {
@@ -1662,7 +1799,7 @@ type ActivityResponse struct {
 
 func (x *ActivityResponse) Reset() {
 	*x = ActivityResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1811,7 @@ func (x *ActivityResponse) String() string {
 func (*ActivityResponse) ProtoMessage() {}
 
 func (x *ActivityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[18]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1824,7 @@ func (x *ActivityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivityResponse.ProtoReflect.Descriptor instead.
 func (*ActivityResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{18}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{19}
 }
 
 type TenantStatesRequest struct {
@@ -1720,7 +1857,7 @@ type TenantStatesRequest struct {
 
 func (x *TenantStatesRequest) Reset() {
 	*x = TenantStatesRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1732,7 +1869,7 @@ func (x *TenantStatesRequest) String() string {
 func (*TenantStatesRequest) ProtoMessage() {}
 
 func (x *TenantStatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[19]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1745,7 +1882,7 @@ func (x *TenantStatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantStatesRequest.ProtoReflect.Descriptor instead.
 func (*TenantStatesRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{19}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TenantStatesRequest) GetNode() string {
@@ -1810,7 +1947,7 @@ type TenantStatesResponse struct {
 
 func (x *TenantStatesResponse) Reset() {
 	*x = TenantStatesResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1959,7 @@ func (x *TenantStatesResponse) String() string {
 func (*TenantStatesResponse) ProtoMessage() {}
 
 func (x *TenantStatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[20]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1972,7 @@ func (x *TenantStatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantStatesResponse.ProtoReflect.Descriptor instead.
 func (*TenantStatesResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{20}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TenantStatesResponse) GetStates() []TenantState {
@@ -1862,7 +1999,7 @@ type TenantsRequest struct {
 
 func (x *TenantsRequest) Reset() {
 	*x = TenantsRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1874,7 +2011,7 @@ func (x *TenantsRequest) String() string {
 func (*TenantsRequest) ProtoMessage() {}
 
 func (x *TenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[21]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1887,7 +2024,7 @@ func (x *TenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantsRequest.ProtoReflect.Descriptor instead.
 func (*TenantsRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{21}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TenantsRequest) GetNode() string {
@@ -1907,7 +2044,7 @@ type TenantsResponse struct {
 
 func (x *TenantsResponse) Reset() {
 	*x = TenantsResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2056,7 @@ func (x *TenantsResponse) String() string {
 func (*TenantsResponse) ProtoMessage() {}
 
 func (x *TenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[22]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2069,7 @@ func (x *TenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantsResponse.ProtoReflect.Descriptor instead.
 func (*TenantsResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{22}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TenantsResponse) GetTenants() []*TenantActivity {
@@ -1960,7 +2097,7 @@ type KeysRequest struct {
 
 func (x *KeysRequest) Reset() {
 	*x = KeysRequest{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2109,7 @@ func (x *KeysRequest) String() string {
 func (*KeysRequest) ProtoMessage() {}
 
 func (x *KeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[23]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2122,7 @@ func (x *KeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysRequest.ProtoReflect.Descriptor instead.
 func (*KeysRequest) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{23}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *KeysRequest) GetNode() string {
@@ -2042,7 +2179,7 @@ type KeysResponse struct {
 
 func (x *KeysResponse) Reset() {
 	*x = KeysResponse{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2191,7 @@ func (x *KeysResponse) String() string {
 func (*KeysResponse) ProtoMessage() {}
 
 func (x *KeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[24]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2204,7 @@ func (x *KeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysResponse.ProtoReflect.Descriptor instead.
 func (*KeysResponse) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{24}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *KeysResponse) GetKeys() []string {
@@ -2101,7 +2238,7 @@ type ExportResponse_Start struct {
 
 func (x *ExportResponse_Start) Reset() {
 	*x = ExportResponse_Start{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2113,7 +2250,7 @@ func (x *ExportResponse_Start) String() string {
 func (*ExportResponse_Start) ProtoMessage() {}
 
 func (x *ExportResponse_Start) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[25]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2126,7 +2263,7 @@ func (x *ExportResponse_Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_Start.ProtoReflect.Descriptor instead.
 func (*ExportResponse_Start) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 0}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16, 0}
 }
 
 func (x *ExportResponse_Start) GetNode() string {
@@ -2161,7 +2298,7 @@ type ExportResponse_Page struct {
 
 func (x *ExportResponse_Page) Reset() {
 	*x = ExportResponse_Page{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2173,7 +2310,7 @@ func (x *ExportResponse_Page) String() string {
 func (*ExportResponse_Page) ProtoMessage() {}
 
 func (x *ExportResponse_Page) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[26]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2186,7 +2323,7 @@ func (x *ExportResponse_Page) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_Page.ProtoReflect.Descriptor instead.
 func (*ExportResponse_Page) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 1}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16, 1}
 }
 
 func (x *ExportResponse_Page) GetKind() string {
@@ -2224,7 +2361,7 @@ type ExportResponse_End struct {
 
 func (x *ExportResponse_End) Reset() {
 	*x = ExportResponse_End{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2236,7 +2373,7 @@ func (x *ExportResponse_End) String() string {
 func (*ExportResponse_End) ProtoMessage() {}
 
 func (x *ExportResponse_End) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[27]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2249,7 +2386,7 @@ func (x *ExportResponse_End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_End.ProtoReflect.Descriptor instead.
 func (*ExportResponse_End) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 2}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16, 2}
 }
 
 func (x *ExportResponse_End) GetComplete() []*ExportResponse_Completeness {
@@ -2295,7 +2432,7 @@ type ExportResponse_List struct {
 
 func (x *ExportResponse_List) Reset() {
 	*x = ExportResponse_List{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2444,7 @@ func (x *ExportResponse_List) String() string {
 func (*ExportResponse_List) ProtoMessage() {}
 
 func (x *ExportResponse_List) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[28]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2457,7 @@ func (x *ExportResponse_List) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_List.ProtoReflect.Descriptor instead.
 func (*ExportResponse_List) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 3}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16, 3}
 }
 
 func (x *ExportResponse_List) GetKind() string {
@@ -2360,7 +2497,7 @@ type ExportResponse_Completeness struct {
 
 func (x *ExportResponse_Completeness) Reset() {
 	*x = ExportResponse_Completeness{}
-	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2509,7 @@ func (x *ExportResponse_Completeness) String() string {
 func (*ExportResponse_Completeness) ProtoMessage() {}
 
 func (x *ExportResponse_Completeness) ProtoReflect() protoreflect.Message {
-	mi := &file_tenantry_v1_peer_proto_msgTypes[29]
+	mi := &file_tenantry_v1_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2522,7 @@ func (x *ExportResponse_Completeness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse_Completeness.ProtoReflect.Descriptor instead.
 func (*ExportResponse_Completeness) Descriptor() ([]byte, []int) {
-	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{15, 4}
+	return file_tenantry_v1_peer_proto_rawDescGZIP(), []int{16, 4}
 }
 
 func (x *ExportResponse_Completeness) GetKind() string {
@@ -2450,9 +2587,10 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\vlast_resort\x18\x12 \x01(\bR\n" +
 	"lastResort\x12\x1f\n" +
 	"\vpatience_ms\x18\x13 \x01(\rR\n" +
-	"patienceMs\"A\n" +
+	"patienceMs\"d\n" +
 	"\vPeerCurrent\x122\n" +
-	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\"\xc1\x02\n" +
+	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\x12!\n" +
+	"\fextends_span\x18\x02 \x01(\bR\vextendsSpan\"\xc1\x02\n" +
 	"\fPeerQuestion\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.tenantry.v1.PeerQuestion.TypeR\x04type\x12\x1c\n" +
 	"\toperation\x18\x02 \x01(\tR\toperation\x12\x17\n" +
@@ -2480,7 +2618,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeerResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\x12\x14\n" +
-	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xa5\x03\n" +
+	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xd0\x03\n" +
 	"\n" +
 	"PeerResult\x123\n" +
 	"\x06result\x18\x01 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x1a\n" +
@@ -2497,10 +2635,19 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	" \x01(\x04R\tsilenceMs\x12\x1d\n" +
 	"\n" +
 	"is_settled\x18\v \x01(\bR\tisSettled\x12\x14\n" +
-	"\x05floor\x18\f \x01(\x04R\x05floorJ\x04\b\x03\x10\x04\"8\n" +
+	"\x05floor\x18\f \x01(\x04R\x05floor\x12)\n" +
+	"\x04span\x18\r \x01(\v2\x15.tenantry.v1.PeerSpanR\x04spanJ\x04\b\x03\x10\x04\"\x97\x01\n" +
+	"\bPeerSpan\x12\x14\n" +
+	"\x05since\x18\x01 \x01(\x03R\x05since\x12\x18\n" +
+	"\asettles\x18\x02 \x01(\x03R\asettles\x12\x12\n" +
+	"\x04read\x18\x03 \x01(\x03R\x04read\x12\x16\n" +
+	"\x06proven\x18\x04 \x01(\x03R\x06proven\x12/\n" +
+	"\aearlier\x18\x05 \x01(\v2\x15.tenantry.v1.PeerSideR\aearlier\"l\n" +
 	"\bPeerSide\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x16\n" +
-	"\x06absent\x18\x02 \x01(\bR\x06absent\"f\n" +
+	"\x06absent\x18\x02 \x01(\bR\x06absent\x12\x18\n" +
+	"\aearlier\x18\x03 \x01(\bR\aearlier\x12\x18\n" +
+	"\aunknown\x18\x04 \x01(\bR\aunknown\"f\n" +
 	"\vPeekRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12+\n" +
@@ -2510,11 +2657,12 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\tR\x03key\x12'\n" +
 	"\x0fdefinition_hash\x18\x03 \x01(\x06R\x0edefinitionHash\"A\n" +
 	"\fPeekResponse\x121\n" +
-	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeekResultR\aresults\"j\n" +
+	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeekResultR\aresults\"\x95\x01\n" +
 	"\n" +
 	"PeekResult\x12(\n" +
 	"\x05entry\x18\x01 \x01(\v2\x12.tenantry.v1.EntryR\x05entry\x122\n" +
-	"\x05state\x18\x02 \x01(\x0e2\x1c.tenantry.v1.Freshness.StateR\x05state\"\xad\x04\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x1c.tenantry.v1.Freshness.StateR\x05state\x12)\n" +
+	"\x04span\x18\x03 \x01(\v2\x15.tenantry.v1.PeerSpanR\x04span\"\xe7\x04\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
 	"\x04form\x18\x02 \x01(\x0e2\x17.tenantry.v1.Entry.FormR\x04form\x12\x14\n" +
@@ -2531,7 +2679,9 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\x03lag\x18\v \x01(\v2\x19.google.protobuf.DurationR\x03lag\x12-\n" +
 	"\x04left\x18\f \x01(\v2\x19.google.protobuf.DurationR\x04left\x12\x1b\n" +
 	"\tknown_old\x18\r \x01(\bR\bknownOld\x12\x1c\n" +
-	"\tunsettled\x18\x0e \x01(\bR\tunsettled\"L\n" +
+	"\tunsettled\x18\x0e \x01(\bR\tunsettled\x128\n" +
+	"\n" +
+	"settles_in\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\tsettlesIn\"L\n" +
 	"\x04Form\x12\x14\n" +
 	"\x10FORM_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -2638,7 +2788,7 @@ func file_tenantry_v1_peer_proto_rawDescGZIP() []byte {
 }
 
 var file_tenantry_v1_peer_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_tenantry_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_tenantry_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_tenantry_v1_peer_proto_goTypes = []any{
 	(PeerQuestion_Type)(0),              // 0: tenantry.v1.PeerQuestion.Type
 	(Entry_Form)(0),                     // 1: tenantry.v1.Entry.Form
@@ -2649,88 +2799,93 @@ var file_tenantry_v1_peer_proto_goTypes = []any{
 	(*PeerVerdict)(nil),                 // 6: tenantry.v1.PeerVerdict
 	(*PeerServiceGetResponse)(nil),      // 7: tenantry.v1.PeerServiceGetResponse
 	(*PeerResult)(nil),                  // 8: tenantry.v1.PeerResult
-	(*PeerSide)(nil),                    // 9: tenantry.v1.PeerSide
-	(*PeekRequest)(nil),                 // 10: tenantry.v1.PeekRequest
-	(*PeekItem)(nil),                    // 11: tenantry.v1.PeekItem
-	(*PeekResponse)(nil),                // 12: tenantry.v1.PeekResponse
-	(*PeekResult)(nil),                  // 13: tenantry.v1.PeekResult
-	(*Entry)(nil),                       // 14: tenantry.v1.Entry
-	(*KindDefinition)(nil),              // 15: tenantry.v1.KindDefinition
-	(*ExportRequest)(nil),               // 16: tenantry.v1.ExportRequest
-	(*ExportResponse)(nil),              // 17: tenantry.v1.ExportResponse
-	(*ActivityRequest)(nil),             // 18: tenantry.v1.ActivityRequest
-	(*TenantActivity)(nil),              // 19: tenantry.v1.TenantActivity
-	(*ActivityResponse)(nil),            // 20: tenantry.v1.ActivityResponse
-	(*TenantStatesRequest)(nil),         // 21: tenantry.v1.TenantStatesRequest
-	(*TenantStatesResponse)(nil),        // 22: tenantry.v1.TenantStatesResponse
-	(*TenantsRequest)(nil),              // 23: tenantry.v1.TenantsRequest
-	(*TenantsResponse)(nil),             // 24: tenantry.v1.TenantsResponse
-	(*KeysRequest)(nil),                 // 25: tenantry.v1.KeysRequest
-	(*KeysResponse)(nil),                // 26: tenantry.v1.KeysResponse
-	(*ExportResponse_Start)(nil),        // 27: tenantry.v1.ExportResponse.Start
-	(*ExportResponse_Page)(nil),         // 28: tenantry.v1.ExportResponse.Page
-	(*ExportResponse_End)(nil),          // 29: tenantry.v1.ExportResponse.End
-	(*ExportResponse_List)(nil),         // 30: tenantry.v1.ExportResponse.List
-	(*ExportResponse_Completeness)(nil), // 31: tenantry.v1.ExportResponse.Completeness
-	(*durationpb.Duration)(nil),         // 32: google.protobuf.Duration
-	(*BatchGetResult)(nil),              // 33: tenantry.v1.BatchGetResult
-	(Freshness_State)(0),                // 34: tenantry.v1.Freshness.State
-	(TenantState)(0),                    // 35: tenantry.v1.TenantState
+	(*PeerSpan)(nil),                    // 9: tenantry.v1.PeerSpan
+	(*PeerSide)(nil),                    // 10: tenantry.v1.PeerSide
+	(*PeekRequest)(nil),                 // 11: tenantry.v1.PeekRequest
+	(*PeekItem)(nil),                    // 12: tenantry.v1.PeekItem
+	(*PeekResponse)(nil),                // 13: tenantry.v1.PeekResponse
+	(*PeekResult)(nil),                  // 14: tenantry.v1.PeekResult
+	(*Entry)(nil),                       // 15: tenantry.v1.Entry
+	(*KindDefinition)(nil),              // 16: tenantry.v1.KindDefinition
+	(*ExportRequest)(nil),               // 17: tenantry.v1.ExportRequest
+	(*ExportResponse)(nil),              // 18: tenantry.v1.ExportResponse
+	(*ActivityRequest)(nil),             // 19: tenantry.v1.ActivityRequest
+	(*TenantActivity)(nil),              // 20: tenantry.v1.TenantActivity
+	(*ActivityResponse)(nil),            // 21: tenantry.v1.ActivityResponse
+	(*TenantStatesRequest)(nil),         // 22: tenantry.v1.TenantStatesRequest
+	(*TenantStatesResponse)(nil),        // 23: tenantry.v1.TenantStatesResponse
+	(*TenantsRequest)(nil),              // 24: tenantry.v1.TenantsRequest
+	(*TenantsResponse)(nil),             // 25: tenantry.v1.TenantsResponse
+	(*KeysRequest)(nil),                 // 26: tenantry.v1.KeysRequest
+	(*KeysResponse)(nil),                // 27: tenantry.v1.KeysResponse
+	(*ExportResponse_Start)(nil),        // 28: tenantry.v1.ExportResponse.Start
+	(*ExportResponse_Page)(nil),         // 29: tenantry.v1.ExportResponse.Page
+	(*ExportResponse_End)(nil),          // 30: tenantry.v1.ExportResponse.End
+	(*ExportResponse_List)(nil),         // 31: tenantry.v1.ExportResponse.List
+	(*ExportResponse_Completeness)(nil), // 32: tenantry.v1.ExportResponse.Completeness
+	(*durationpb.Duration)(nil),         // 33: google.protobuf.Duration
+	(*BatchGetResult)(nil),              // 34: tenantry.v1.BatchGetResult
+	(Freshness_State)(0),                // 35: tenantry.v1.Freshness.State
+	(TenantState)(0),                    // 36: tenantry.v1.TenantState
 }
 var file_tenantry_v1_peer_proto_depIdxs = []int32{
 	3,  // 0: tenantry.v1.PeerServiceGetRequest.reads:type_name -> tenantry.v1.PeerRead
 	5,  // 1: tenantry.v1.PeerRead.question:type_name -> tenantry.v1.PeerQuestion
-	32, // 2: tenantry.v1.PeerRead.max_age:type_name -> google.protobuf.Duration
+	33, // 2: tenantry.v1.PeerRead.max_age:type_name -> google.protobuf.Duration
 	4,  // 3: tenantry.v1.PeerRead.current:type_name -> tenantry.v1.PeerCurrent
-	32, // 4: tenantry.v1.PeerCurrent.max_age:type_name -> google.protobuf.Duration
+	33, // 4: tenantry.v1.PeerCurrent.max_age:type_name -> google.protobuf.Duration
 	0,  // 5: tenantry.v1.PeerQuestion.type:type_name -> tenantry.v1.PeerQuestion.Type
 	8,  // 6: tenantry.v1.PeerServiceGetResponse.results:type_name -> tenantry.v1.PeerResult
-	33, // 7: tenantry.v1.PeerResult.result:type_name -> tenantry.v1.BatchGetResult
+	34, // 7: tenantry.v1.PeerResult.result:type_name -> tenantry.v1.BatchGetResult
 	6,  // 8: tenantry.v1.PeerResult.verdict:type_name -> tenantry.v1.PeerVerdict
-	9,  // 9: tenantry.v1.PeerResult.origin_side:type_name -> tenantry.v1.PeerSide
-	11, // 10: tenantry.v1.PeekRequest.items:type_name -> tenantry.v1.PeekItem
-	13, // 11: tenantry.v1.PeekResponse.results:type_name -> tenantry.v1.PeekResult
-	14, // 12: tenantry.v1.PeekResult.entry:type_name -> tenantry.v1.Entry
-	34, // 13: tenantry.v1.PeekResult.state:type_name -> tenantry.v1.Freshness.State
-	1,  // 14: tenantry.v1.Entry.form:type_name -> tenantry.v1.Entry.Form
-	32, // 15: tenantry.v1.Entry.age:type_name -> google.protobuf.Duration
-	32, // 16: tenantry.v1.Entry.lag:type_name -> google.protobuf.Duration
-	32, // 17: tenantry.v1.Entry.left:type_name -> google.protobuf.Duration
-	15, // 18: tenantry.v1.ExportRequest.kinds:type_name -> tenantry.v1.KindDefinition
-	27, // 19: tenantry.v1.ExportResponse.start:type_name -> tenantry.v1.ExportResponse.Start
-	28, // 20: tenantry.v1.ExportResponse.page:type_name -> tenantry.v1.ExportResponse.Page
-	29, // 21: tenantry.v1.ExportResponse.end:type_name -> tenantry.v1.ExportResponse.End
-	19, // 22: tenantry.v1.ActivityRequest.tenants:type_name -> tenantry.v1.TenantActivity
-	32, // 23: tenantry.v1.TenantActivity.idle:type_name -> google.protobuf.Duration
-	32, // 24: tenantry.v1.TenantStatesRequest.idle:type_name -> google.protobuf.Duration
-	35, // 25: tenantry.v1.TenantStatesResponse.states:type_name -> tenantry.v1.TenantState
-	19, // 26: tenantry.v1.TenantsResponse.tenants:type_name -> tenantry.v1.TenantActivity
-	15, // 27: tenantry.v1.ExportResponse.Start.kinds:type_name -> tenantry.v1.KindDefinition
-	14, // 28: tenantry.v1.ExportResponse.Page.entries:type_name -> tenantry.v1.Entry
-	31, // 29: tenantry.v1.ExportResponse.End.complete:type_name -> tenantry.v1.ExportResponse.Completeness
-	30, // 30: tenantry.v1.ExportResponse.End.lists:type_name -> tenantry.v1.ExportResponse.List
-	32, // 31: tenantry.v1.ExportResponse.List.age:type_name -> google.protobuf.Duration
-	32, // 32: tenantry.v1.ExportResponse.List.settles_in:type_name -> google.protobuf.Duration
-	32, // 33: tenantry.v1.ExportResponse.Completeness.age:type_name -> google.protobuf.Duration
-	2,  // 34: tenantry.v1.PeerService.Get:input_type -> tenantry.v1.PeerServiceGetRequest
-	10, // 35: tenantry.v1.PeerService.Peek:input_type -> tenantry.v1.PeekRequest
-	16, // 36: tenantry.v1.PeerService.Export:input_type -> tenantry.v1.ExportRequest
-	18, // 37: tenantry.v1.PeerService.Activity:input_type -> tenantry.v1.ActivityRequest
-	21, // 38: tenantry.v1.PeerService.TenantStates:input_type -> tenantry.v1.TenantStatesRequest
-	23, // 39: tenantry.v1.PeerService.Tenants:input_type -> tenantry.v1.TenantsRequest
-	25, // 40: tenantry.v1.PeerService.Keys:input_type -> tenantry.v1.KeysRequest
-	7,  // 41: tenantry.v1.PeerService.Get:output_type -> tenantry.v1.PeerServiceGetResponse
-	12, // 42: tenantry.v1.PeerService.Peek:output_type -> tenantry.v1.PeekResponse
-	17, // 43: tenantry.v1.PeerService.Export:output_type -> tenantry.v1.ExportResponse
-	20, // 44: tenantry.v1.PeerService.Activity:output_type -> tenantry.v1.ActivityResponse
-	22, // 45: tenantry.v1.PeerService.TenantStates:output_type -> tenantry.v1.TenantStatesResponse
-	24, // 46: tenantry.v1.PeerService.Tenants:output_type -> tenantry.v1.TenantsResponse
-	26, // 47: tenantry.v1.PeerService.Keys:output_type -> tenantry.v1.KeysResponse
-	41, // [41:48] is the sub-list for method output_type
-	34, // [34:41] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	10, // 9: tenantry.v1.PeerResult.origin_side:type_name -> tenantry.v1.PeerSide
+	9,  // 10: tenantry.v1.PeerResult.span:type_name -> tenantry.v1.PeerSpan
+	10, // 11: tenantry.v1.PeerSpan.earlier:type_name -> tenantry.v1.PeerSide
+	12, // 12: tenantry.v1.PeekRequest.items:type_name -> tenantry.v1.PeekItem
+	14, // 13: tenantry.v1.PeekResponse.results:type_name -> tenantry.v1.PeekResult
+	15, // 14: tenantry.v1.PeekResult.entry:type_name -> tenantry.v1.Entry
+	35, // 15: tenantry.v1.PeekResult.state:type_name -> tenantry.v1.Freshness.State
+	9,  // 16: tenantry.v1.PeekResult.span:type_name -> tenantry.v1.PeerSpan
+	1,  // 17: tenantry.v1.Entry.form:type_name -> tenantry.v1.Entry.Form
+	33, // 18: tenantry.v1.Entry.age:type_name -> google.protobuf.Duration
+	33, // 19: tenantry.v1.Entry.lag:type_name -> google.protobuf.Duration
+	33, // 20: tenantry.v1.Entry.left:type_name -> google.protobuf.Duration
+	33, // 21: tenantry.v1.Entry.settles_in:type_name -> google.protobuf.Duration
+	16, // 22: tenantry.v1.ExportRequest.kinds:type_name -> tenantry.v1.KindDefinition
+	28, // 23: tenantry.v1.ExportResponse.start:type_name -> tenantry.v1.ExportResponse.Start
+	29, // 24: tenantry.v1.ExportResponse.page:type_name -> tenantry.v1.ExportResponse.Page
+	30, // 25: tenantry.v1.ExportResponse.end:type_name -> tenantry.v1.ExportResponse.End
+	20, // 26: tenantry.v1.ActivityRequest.tenants:type_name -> tenantry.v1.TenantActivity
+	33, // 27: tenantry.v1.TenantActivity.idle:type_name -> google.protobuf.Duration
+	33, // 28: tenantry.v1.TenantStatesRequest.idle:type_name -> google.protobuf.Duration
+	36, // 29: tenantry.v1.TenantStatesResponse.states:type_name -> tenantry.v1.TenantState
+	20, // 30: tenantry.v1.TenantsResponse.tenants:type_name -> tenantry.v1.TenantActivity
+	16, // 31: tenantry.v1.ExportResponse.Start.kinds:type_name -> tenantry.v1.KindDefinition
+	15, // 32: tenantry.v1.ExportResponse.Page.entries:type_name -> tenantry.v1.Entry
+	32, // 33: tenantry.v1.ExportResponse.End.complete:type_name -> tenantry.v1.ExportResponse.Completeness
+	31, // 34: tenantry.v1.ExportResponse.End.lists:type_name -> tenantry.v1.ExportResponse.List
+	33, // 35: tenantry.v1.ExportResponse.List.age:type_name -> google.protobuf.Duration
+	33, // 36: tenantry.v1.ExportResponse.List.settles_in:type_name -> google.protobuf.Duration
+	33, // 37: tenantry.v1.ExportResponse.Completeness.age:type_name -> google.protobuf.Duration
+	2,  // 38: tenantry.v1.PeerService.Get:input_type -> tenantry.v1.PeerServiceGetRequest
+	11, // 39: tenantry.v1.PeerService.Peek:input_type -> tenantry.v1.PeekRequest
+	17, // 40: tenantry.v1.PeerService.Export:input_type -> tenantry.v1.ExportRequest
+	19, // 41: tenantry.v1.PeerService.Activity:input_type -> tenantry.v1.ActivityRequest
+	22, // 42: tenantry.v1.PeerService.TenantStates:input_type -> tenantry.v1.TenantStatesRequest
+	24, // 43: tenantry.v1.PeerService.Tenants:input_type -> tenantry.v1.TenantsRequest
+	26, // 44: tenantry.v1.PeerService.Keys:input_type -> tenantry.v1.KeysRequest
+	7,  // 45: tenantry.v1.PeerService.Get:output_type -> tenantry.v1.PeerServiceGetResponse
+	13, // 46: tenantry.v1.PeerService.Peek:output_type -> tenantry.v1.PeekResponse
+	18, // 47: tenantry.v1.PeerService.Export:output_type -> tenantry.v1.ExportResponse
+	21, // 48: tenantry.v1.PeerService.Activity:output_type -> tenantry.v1.ActivityResponse
+	23, // 49: tenantry.v1.PeerService.TenantStates:output_type -> tenantry.v1.TenantStatesResponse
+	25, // 50: tenantry.v1.PeerService.Tenants:output_type -> tenantry.v1.TenantsResponse
+	27, // 51: tenantry.v1.PeerService.Keys:output_type -> tenantry.v1.KeysResponse
+	45, // [45:52] is the sub-list for method output_type
+	38, // [38:45] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_tenantry_v1_peer_proto_init() }
@@ -2741,8 +2896,8 @@ func file_tenantry_v1_peer_proto_init() {
 	file_tenantry_v1_cache_proto_init()
 	file_tenantry_v1_cluster_proto_init()
 	file_tenantry_v1_freshness_proto_init()
-	file_tenantry_v1_peer_proto_msgTypes[12].OneofWrappers = []any{}
-	file_tenantry_v1_peer_proto_msgTypes[15].OneofWrappers = []any{
+	file_tenantry_v1_peer_proto_msgTypes[13].OneofWrappers = []any{}
+	file_tenantry_v1_peer_proto_msgTypes[16].OneofWrappers = []any{
 		(*ExportResponse_Start_)(nil),
 		(*ExportResponse_Page_)(nil),
 		(*ExportResponse_End_)(nil),
@@ -2753,7 +2908,7 @@ func file_tenantry_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_tenantry_v1_peer_proto_rawDesc), len(file_tenantry_v1_peer_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

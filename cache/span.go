@@ -1,0 +1,212 @@
+package cache
+
+import (
+	"time"
+
+	"github.com/tenantry/tenantry/cache/internal/clock"
+	"github.com/tenantry/tenantry/cache/internal/late"
+	"github.com/tenantry/tenantry/cache/internal/table"
+)
+
+// The inputs of a yes must have held together (C15). A new value can arrive before the node has
+// heard that another input is old:
+//
+//  1. One commit gives a role a permission, and takes Ann out of that role.
+//  2. The node reads the role. Ann's change is still on its way.
+//  3. Both entries are FRESH, and together they allow what the origin never has.
+//
+// So each input has a span, and a yes needs the spans of its inputs to overlap.
+
+// Span is the time in which the origin is known to have allowed all that a value allows. Its
+// instants are on the clock of [Cache.Now]. An answer that needs no span has the zero value.
+type Span struct {
+	// Since is an instant by which the value had been committed, or 0 if that is long ago.
+	Since time.Duration
+	// Settles is the earliest proof that covers all changes of that commit. The outbox proves whole
+	// commits, so there it is Since. A service may still be publishing the other events.
+	Settles time.Duration
+	// The value still held at the start of an origin read, and at a proof. Each may be 0.
+	Read, Proven time.Duration
+}
+
+// Reaches reports whether a value is known to have outlasted the commit of another.
+func (s *Span) Reaches(other *Span) bool {
+	return s.Read >= other.Since || s.Proven >= other.Settles
+}
+
+// Shift returns the span on a clock that is ahead by at least one duration, and at most another.
+func (s Span) Shift(least, most time.Duration) Span {
+	shift := func(at, by time.Duration) time.Duration {
+		if at == 0 {
+			return 0
+		}
+		return at + by
+	}
+	return Span{
+		Since: shift(s.Since, most), Settles: shift(s.Settles, most),
+		Read: shift(s.Read, least), Proven: shift(s.Proven, least),
+	}
+}
+
+// HasSpans reports whether the answers of a kind have a [Span]. A busy balance would never settle,
+// and a decision reserves no credits anyway. Without events, no proof would say anything.
+func (k *Kind) HasSpans() bool {
+	return k.IsInput && !k.Debited && !k.NoEvents && k.Class != OnDemand
+}
+
+// settlesAfter returns when a service has published all events of a commit, given the first one.
+func (s *store) settlesAfter(event instant) instant {
+	if s.kind.Relayed {
+		return 0
+	}
+	return late.NewRule(s.bound(), s.bound()).CaughtUp(event)
+}
+
+// date begins the span of a draft, or continues that of the entry before it.
+func (s *store) date(d *table.Draft) {
+	if !s.kind.HasSpans() || !d.State.IsValid() {
+		d.Since, d.Settles = 0, 0
+		return
+	}
+	old, value := s.lookup(d.Key), Side{Value: d.Value, Absent: d.Absent}
+	before := unknownSide
+	if old != nil && old.State != table.Stub {
+		before = sideOf(old)
+	}
+	isKnown := old.IsValid() && !s.predatesChange(old.Verified, old.Generation)
+	switch {
+	case !isKnown:
+	case d.State.HasTwoSides(): // a yes needs the other side too
+		s.continueSpan(d, old)
+		return
+	case old.HasTwoSides():
+		before = unknownSide
+		if other := s.claims.side(d.Key); other != nil {
+			before = *other
+		}
+	case old.Has(d.Value, d.Absent) || !s.widens(before, value):
+		s.continueSpan(d, old)
+		return
+	}
+
+	d.Since = s.now()
+	if readBy := d.ReadBy(); d.Source != table.FromEvent && readBy != clock.End {
+		d.Since = readBy // the entry needs no room for it
+	}
+	d.Settles = max(d.Settles, d.Since)
+	if settles := s.settlesAfter(s.announcedAt(d, old)); settles > d.Since && s.widens(before, value) {
+		d.Settles = max(d.Settles, settles)
+	}
+	var earlier *Side
+	if d.Settles > d.Since && !before.Unknown && old.Settles() <= s.bus.lastProof() {
+		earlier = &before
+	}
+	s.claims.keepEarlier(d.Key, earlier)
+}
+
+// announcedAt returns when the node learned that a draft's value is new, or 0 for a first read.
+func (s *store) announcedAt(d *table.Draft, old *entry) instant {
+	switch {
+	case old.HasTwoSides():
+		return old.Verified
+	case old.IsValid(): // the read may have overtaken the event
+		return s.now()
+	}
+	if c := s.claims.get(d.Key); c != nil {
+		return c.Last()
+	}
+	if s.settlesAfter(s.claims.forgotten) < s.now() { // each recent event has a claim
+		return 0
+	}
+	at, _ := s.claims.lastEvent(d.Key)
+	return min(at, s.claims.forgotten)
+}
+
+// continueSpan gives a draft the start of an entry's span.
+func (s *store) continueSpan(d *table.Draft, old *entry) {
+	d.Since, d.Settles = max(d.Since, old.Since()), max(d.Settles, old.Settles())
+	if s.isLongAgo(d.Settles, s.now()) {
+		d.Since, d.Settles = 0, 0
+	}
+}
+
+// isLongAgo reports whether each FRESH value has a later proof or read.
+func (s *store) isLongAgo(settles, now instant) bool { return now.Sub(settles) > s.bound() }
+
+// restartSpan begins a new span for the same value.
+func (s *store) restartSpan(d *table.Draft) {
+	if s.kind.HasSpans() {
+		d.Since = s.now()
+		d.Settles = max(d.Since, s.settlesAfter(d.Since))
+	}
+}
+
+// dateRemoval comes before a list removes an entry, whose item then shares the span of all absences.
+func (s *store) dateRemoval(e *entry) {
+	rest := s.table.Rest()
+	if rest == nil || (e.IsValid() && e.Absent) || !s.widens(unknownSide, Side{Absent: true}) {
+		return
+	}
+	d := rest.Draft()
+	s.restartSpan(&d)
+	s.table.SetRest(d.Entry())
+}
+
+// span returns the span of an entry. The proof was loaded before it. It needs no lock.
+func (s *store) span(e *entry, proof, now instant) (span Span) {
+	if !s.kind.HasSpans() {
+		return span
+	}
+	if settles := e.Settles(); !s.isLongAgo(settles, now) {
+		span.Since, span.Settles = time.Duration(e.Since()), time.Duration(settles)
+	}
+	if e.Source != table.FromEvent {
+		span.Read = time.Duration(e.Verified)
+	}
+	if e.Generation.Started() && e.Generation == s.generation() {
+		span.Proven = time.Duration(proof)
+	}
+	return span
+}
+
+// spanOfRead returns the span of a result that no entry has.
+func spanOfRead(k *Kind, a *Answer) Span {
+	if !k.HasSpans() {
+		return Span{}
+	}
+	return Span{Since: a.ReadBy, Settles: a.ReadBy, Read: a.AsOf}
+}
+
+// settleRead lets the span of such a result settle no earlier than the events of its item.
+func (s *store) settleRead(key string, span *Span) {
+	if c := s.claims.get(key); c != nil && span.Since != 0 {
+		span.Settles = max(span.Settles, time.Duration(s.settlesAfter(c.Last())))
+	}
+}
+
+// addEarlier completes the answer to a decision. Callers hold no lock.
+func (t *Tenant) addEarlier(kind *Kind, key string, a *Answer) {
+	if a.Settles <= max(a.Since, a.Proven) {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.stores.get(kind); s != nil && s.claims.get(key) != nil {
+		a.Earlier = s.claims.get(key).earlier
+	}
+}
+
+// InputsProof returns the newest proof that covers all kinds with spans.
+func (t *Tenant) InputsProof() time.Duration {
+	proof := t.cache.clock.Now()
+	for _, k := range t.cache.kinds.Load().inUse {
+		switch {
+		case !k.HasSpans():
+		case k.Relayed:
+			proof = min(proof, t.cache.commits.lastProof())
+		default:
+			proof = min(proof, t.bus.lastProof())
+		}
+	}
+	return time.Duration(proof)
+}

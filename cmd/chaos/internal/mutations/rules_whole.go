@@ -1,0 +1,112 @@
+package mutations
+
+var wholeCases = unitTest{"cmd/tenantry/internal/node", "TestWholeCases"}
+
+// grantMutations break the rule that an event grants nothing by itself.
+func grantMutations() []mutation {
+	const file = "cache/grant.go"
+	return []mutation{
+		{
+			"grant-trusted", "C4: an event grants nothing by itself",
+			[]edit{always(file, "!s.widens(before, Side{Value: d.Value, Absent: d.Absent})")},
+			wholeCases,
+		},
+		{
+			"grant-in-doubt", "C4: an entry in doubt vouches for no event",
+			[]edit{always(file, "e.Generation == s.generation()")},
+			unitTest{"cache", "TestReplayOfAValueInDoubtGrantsNothing"},
+		},
+		{
+			"grant-after-grant", "C4: one grant vouches for no other",
+			[]edit{never(file, "other != nil && !before.Unknown")},
+			unitTest{"cache", "TestEventGrantsNothing"},
+		},
+		{
+			"grant-import", "C4: nor does an imported event grant anything",
+			[]edit{never("cache/import.go", "s.widens(unknownSide, Side{Value: x.Value, Absent: d.Absent})")},
+			unitTest{"cache", "TestImportedEventGrantsNothing"},
+		},
+		{
+			"grant-old-read", "C4: a read from before a grant is not its other side",
+			[]edit{never("cache/revoked.go", "r.start < c.grant.at")},
+			unitTest{"cache", "TestOvertakenReadIsNoSideOfALaterGrant"},
+		},
+		{
+			"grant-busy-wallet", "C4: a busy wallet is FRESH after the read that shows its top-up",
+			[]edit{never("cache/event.go", "ev.followsShownGrant(&d)")},
+			wholeCases,
+		},
+		{
+			"grant-revokes-at-once", "C4: an event that also grants revokes without a read",
+			[]edit{never("rpc/internal/entitlement/dispute.go", "s.inputs[i].Origin.Earlier")},
+			wholeCases,
+		},
+	}
+}
+
+// spanMutations break the rule that a yes was true at one instant.
+func spanMutations() []mutation {
+	const file, tears = "cache/span.go", "rpc/internal/entitlement/tear.go"
+	return []mutation{
+		{
+			"span-ignored", "C15: the inputs of a yes held together",
+			[]edit{always(tears, "!isYoung")},
+			wholeCases,
+		},
+		{
+			"span-settles", "C15: no proof covers a commit while its service may still publish",
+			[]edit{always(file, "s.kind.Relayed")},
+			wholeCases,
+		},
+		{
+			"span-earlier", "C15: a yes that the earlier value gave needs no read",
+			[]edit{never(tears, "s.heldEarlier(q, settings, inputs, read)")},
+			wholeCases,
+		},
+		{
+			"span-peer", "C15: spans travel between nodes",
+			[]edit{never("rpc/peerservice.go", "read.GetForDecision() || res.Since != 0")},
+			wholeCases,
+		},
+		{
+			"span-change", "C15: a known change ends a span, even if the value comes back",
+			[]edit{never(file, "s.predatesChange(old.Verified, old.Generation)")},
+			unitTest{"cache", "TestSpanBeginsWithAWiderValue"},
+		},
+		{
+			"span-removal", "C15: an item that a list removes begins a span",
+			[]edit{skip("cache/list.go", "s.dateRemoval(e)")},
+			unitTest{"cache", "TestItemThatAListRemovesGetsANewSpan"},
+		},
+		{
+			"span-import", "C15: an imported span settles no earlier",
+			[]edit{never("cache/import.go", "x.SettlesIn > 0")},
+			unitTest{"cache", "TestSpanSettlesAfterAnImport"},
+		},
+		{
+			"span-watch", "C15: a watch sends a new value after the drops of its commit",
+			[]edit{never("shard/watch.go", "w.owes(c, &a)")},
+			wholeCases,
+		},
+		{
+			"span-read", "C15: a read that overtakes the feed gives no copy",
+			[]edit{never("rpc/internal/feed/feed.go", "f.IsBehind(res)")},
+			wholeCases,
+		},
+		{
+			"span-fence", "C15: a fence gives a library the copy of a first read",
+			[]edit{skip("rpc/internal/session/read.go", "r.follower.feed.CatchUp(ctx, &res)")},
+			unitTest{"cmd/tenantry/internal/node", "TestFirstReadOfAnItemGivesACopy"},
+		},
+		{
+			"span-inputs", "C15: the inputs of a small tenant have no value of half a commit",
+			[]edit{never("shard/watchcopies.go", "c.Settles > w.inputs.passed")},
+			unitTest{"cmd/tenantry/internal/node", "TestNewLibraryGetsNoHalfOfACommit"},
+		},
+		{
+			"span-hot-reader", "C15: a decision uses the copies of one moment",
+			[]edit{always("rpc/internal/hot/reader.go", "r.Tenant.newInputs.Load() == r.newInputs")},
+			unitTest{"rpc/internal/hot", "TestReaderNoticesANewCopy"},
+		},
+	}
+}
