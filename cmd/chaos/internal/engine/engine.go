@@ -161,6 +161,7 @@ type Run struct {
 	samples    samples
 	cold       []string // nodes that had no hot tenant before the first step
 	healings   []Healing
+	endScenes  func()
 	rows       []*Row
 	faults     []history.Fault // of the whole run, once it has ended
 	prometheus *testbed.Prometheus
@@ -295,8 +296,11 @@ func (r *Run) execute(ctx context.Context) (err error) {
 	g.Go(func() error { libraries.Run(ctx, r.Libraries); return nil })
 	g.Go(func() error { readers.AskCurrent(ctx, r.Seed, r.Current, libraries); return nil })
 	g.Go(func() error { r.writer().Run(ctx, r.Seed, time.Second); return nil })
+	playing, endScenes := context.WithCancel(ctx)
+	defer endScenes()
+	r.endScenes = endScenes
 	g.Go(func() error {
-		readers.PlayScenes(ctx, r.Seed, r.writer(), r.sceneTenants(), libraries)
+		readers.PlayScenes(playing, r.Seed, r.writer(), r.sceneTenants(), libraries)
 		return nil
 	})
 	if r.hasCustomers() {

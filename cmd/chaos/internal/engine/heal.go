@@ -28,6 +28,7 @@ type Healing struct {
 // awaitHealing returns when the cluster is healthy, or after Limits.Heal.
 func (r *Run) awaitHealing(ctx context.Context, step string) {
 	const interval = 500 * time.Millisecond
+	r.endScenes() // a busy node names a large commit as a trouble for a minute
 	begin := r.Log.Now()
 	for {
 		h := r.judgeHealing(r.Cluster.Troubles(ctx), begin)
