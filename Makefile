@@ -28,6 +28,8 @@ FROM ?=
 # A regular expression that selects benchmarks. SERVERS='valkey=valkey-server' adds servers to
 # BENCH=PipelinedGet. SIDES=previous,cluster selects the sides of BENCH=Cost.
 BENCH ?= .
+# With a number, "make bench" runs that often here and in the tree of PREVIOUS, and compares both.
+PAIRS ?=
 # With 1, "make bench" runs each benchmark once and small, and prints no figures.
 export SMALL ?=
 # A regular expression that selects events of "make drill".
@@ -322,7 +324,7 @@ fifty: build ## Start 50 nodes, restart them, and lose a zone (ARGS='--nodes 6')
 bench: build ## Compare a node with its yardsticks, as docs/performance.md does (BENCH=regexp)
 	@bash .ci/prepare-tests nginx haproxy postgresql rails
 	@bash .ci/build-previous $(PREVIOUS) bin/tenantry-previous
-	@bash cmd/tenantry/measure/run '$(BENCH)'
+	@bash cmd/tenantry/measure/$(if $(PAIRS),beside '$(PREVIOUS)' '$(PAIRS)',run) '$(BENCH)'
 
 .PHONY: memory
 memory: build ## Show that a node stays within limits.memory (MEMORY_LIMITS='256 512' MEMORY_FOR=20s)

@@ -14,6 +14,8 @@ import (
 	"github.com/tenantry/tenantry/subscriber/redistest"
 )
 
+const previousBinary = thisTree + "/bin/tenantry-previous" // from "make bench"
+
 // costServers are the servers of a side. Two sides can share them, if the applications of one cause
 // no work during a turn of the other.
 type costServers struct {
@@ -31,7 +33,7 @@ func startCostNodes(b *testing.B, side string, c *costCase) costServers {
 	rig := nodetest.Rig{Binary: nodetest.Binary(b), Env: d.Env}
 	switch side {
 	case previousSide:
-		rig.Binary = thisTree + "/bin/tenantry-previous" // from "make bench"
+		rig.Binary = previousBinary
 	case unconfirmedSide:
 		d.Config += "decisions: {confirm_no: false}\n"
 	}

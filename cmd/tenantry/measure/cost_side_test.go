@@ -180,6 +180,7 @@ func (s *costSide) begin(requests []costRequest, callers int) {
 
 type costAnswer struct {
 	Allowed     bool
+	IsLocal     bool
 	Error       string
 	Began, Took int64 // µs
 }

@@ -153,12 +153,16 @@ func (c *costCase) setDefaults(b *testing.B) {
 	// Nodes renew their plans once a minute, at the next use. Short turns would overstate that.
 	seconds := setting(b, "PERIOD", cmp.Or(int(c.period.Seconds()), 15))
 	c.period = time.Duration(seconds) * time.Second
-	if c.isNodeJS {
-		runIn(b, thisTree, "bash", "cmd/tenantry/measure/cost/build")
-		c.command = []string{"node", thisTree + "/cmd/tenantry/measure/cost/app.js"}
-	} else {
-		c.command = []string{buildProgram(b, "cost")}
+	c.command = buildApplication(b, c.isNodeJS)
+}
+
+// buildApplication returns the command of the program in the folder cost.
+func buildApplication(b *testing.B, isNodeJS bool) []string {
+	if !isNodeJS {
+		return []string{buildProgram(b, "cost")}
 	}
+	runIn(b, thisTree, "bash", "cmd/tenantry/measure/cost/build")
+	return []string{"node", thisTree + "/cmd/tenantry/measure/cost/app.js"}
 }
 
 // shrink keeps the sides, nodes, and processes of a case, and a tenant with an empty wallet.

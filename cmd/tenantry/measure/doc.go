@@ -16,7 +16,8 @@
 // A whole day needs simulated time, so that benchmark is TestWholeDay in the package node.
 //
 // The script run is "make bench". The script report prints its table, and the file rows lists the
-// rows without a goal. The benchmarks build the programs in casbin, cost, and fleet, and run the
-// one in rails. "make eviction" runs the one in eviction. A program that imports a peer has its own
-// go.mod. Peers that are servers start in servers_test.go.
+// rows without a goal. With PAIRS, the script beside runs the benchmarks of this tree and of the
+// previous release in turn. The benchmarks build the programs in casbin, cost, and fleet, and run
+// the one in rails. "make eviction" runs the one in eviction. A program that imports a peer has its
+// own go.mod. Peers that are servers start in servers_test.go.
 package measure

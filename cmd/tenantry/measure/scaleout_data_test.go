@@ -100,6 +100,8 @@ type scaleOrigin struct {
 
 	debits  [][]atomic.Int64 // by tenant and user
 	latency atomic.Int64
+	// role replaces the usual document of a role, unless it is nil.
+	role func(tenant, role int) string
 }
 
 func newScaleOrigin(p population) *scaleOrigin {
@@ -161,6 +163,9 @@ func (o *scaleOrigin) table(tenant int, list string) (count int, document func(n
 		}
 	case "roles":
 		return scaleRoles, func(role int) string {
+			if o.role != nil {
+				return o.role(tenant, role)
+			}
 			const format = `{"roleId":"%d","permissions":["op.0","op.1","op.2","op.3","op.4","op.5",` +
 				`"op.6","op.7","op.8"],"version":1}`
 			return fmt.Sprintf(format, first+role)

@@ -1,4 +1,4 @@
-// The application of BenchmarkCost for Node.js. main.go describes its argument, input, and output.
+// The application of the benchmarks for Node.js. main.go describes its argument, input, and output.
 
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,7 +7,7 @@ import { createClient as createRedis } from "redis";
 import { createClient } from "../../../../rpc/client-ts/dist/index.js";
 
 interface Setup {
-  side: "writes" | "query" | "redis" | "library";
+  side: "writes" | "query" | "redis" | "library" | "authorize";
   postgres: string;
   redis?: string;
   nodes?: string[];
@@ -32,6 +32,7 @@ interface Answer {
   began: number;
   took?: number;
   allowed?: boolean;
+  isLocal?: boolean;
   error?: string;
 }
 
@@ -99,7 +100,13 @@ function allows(operation: string, roles: string[], features: string[], credits:
 async function serve(r: Request, now: () => number) {
   const answer: Answer = { began: now() };
   try {
-    answer.allowed = await decide(r);
+    if (library && setup.side === "authorize") {
+      const { allowed, freshness } = await library.authorize(r.tenant, r.operation, r.user);
+      answer.allowed = allowed;
+      answer.isLocal = freshness.source === "near";
+    } else {
+      answer.allowed = await decide(r);
+    }
     answer.took = now() - answer.began;
     if (r.write === "seen") await run("seen", r.tenant, r.user);
     if (r.write === "debit") {

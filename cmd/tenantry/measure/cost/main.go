@@ -1,5 +1,5 @@
-// Command cost is an application of BenchmarkCost in cmd/tenantry/measure. app.ts is the same
-// application for Node.js, with the sides and writes that its case needs.
+// Command cost is an application of BenchmarkCost and BenchmarkRoleChanges in cmd/tenantry/measure.
+// app.ts is the same application for Node.js, with the sides and writes that its cases need.
 //
 // Its argument is a [setup] in JSON. Its input and output are lines of JSON. A batch has three
 // steps, so that the benchmark does not measure the JSON:
@@ -21,7 +21,7 @@ import (
 )
 
 type setup struct {
-	Side       string // writes, query, redis, library, resp, or http
+	Side       string // writes, query, redis, library, authorize, resp, or http
 	Postgres   string // URL
 	Redis      string // host:port of Redis, or of a node
 	Nodes      []string
@@ -47,6 +47,7 @@ type report struct {
 
 type answer struct {
 	Allowed     bool
+	IsLocal     bool // only the side authorize tells it
 	Error       string
 	Began, Took int64 // of the decision
 }
@@ -114,8 +115,12 @@ func (a *application) play(ctx context.Context, b batch) report {
 
 func (a *application) serve(ctx context.Context, r request, start time.Time) answer {
 	result := answer{Began: time.Since(start).Microseconds()}
-	allowed, err := a.decide(ctx, r)
-	result.Allowed = allowed
+	var err error
+	if a.Side == "authorize" {
+		result.Allowed, result.IsLocal, err = a.authorize(ctx, r)
+	} else {
+		result.Allowed, err = a.decide(ctx, r)
+	}
 	result.Took = time.Since(start).Microseconds() - result.Began
 	if err == nil {
 		err = a.write(ctx, r)

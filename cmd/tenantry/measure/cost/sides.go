@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/redis/go-redis/v9"
 
+	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/client"
 )
 
@@ -55,7 +56,7 @@ func connect(ctx context.Context, s setup) (*application, error) {
 	case "http":
 		transport := &http.Transport{MaxIdleConnsPerHost: 64}
 		a.http = &http.Client{Transport: transport, Timeout: 5 * time.Second}
-	case "library":
+	case "library", "authorize":
 		near := client.NearCache{Tenants: []string{"*"}, Bytes: s.NearBytes}
 		a.library, err = client.New(client.Config{Nodes: s.Nodes, Route: true, NearCache: near})
 	}
@@ -86,6 +87,11 @@ func (a *application) decide(ctx context.Context, r request) (bool, error) {
 		return a.library.Allowed(ctx, r.Tenant, r.Operation, r.User)
 	}
 	return false, nil
+}
+
+func (a *application) authorize(ctx context.Context, r request) (allowed, isLocal bool, _ error) {
+	d, err := a.library.Authorize(ctx, r.Tenant, r.Operation, r.User)
+	return d.Allowed, d.Freshness.GetSource() == tenantryv1.Freshness_NEAR, err
 }
 
 func (a *application) decideByQuery(ctx context.Context, r request) (bool, error) {
