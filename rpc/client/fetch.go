@@ -50,7 +50,7 @@ func (c *call) fetch(ctx context.Context, in *inputs, q *decision.Question,
 				hasBalances = false
 			}
 		}
-		if !c.checkCopies(in.view, fetched) || !hasBalances {
+		if !c.checkCopies(in, fetched) || !hasBalances {
 			return false
 		}
 	}
@@ -76,12 +76,12 @@ func (c *call) isPaused(reads []session.Read) bool {
 }
 
 // checkCopies reports whether all fetched inputs are copies. It begins a pause for each other one.
-func (c *call) checkCopies(view near.View, fetched []decision.Input) (hasAll bool) {
-	copies := view.Hold()
-	defer copies.Release()
+func (c *call) checkCopies(in *inputs, fetched []decision.Input) (hasAll bool) {
+	in.copies = in.view.Hold()
+	defer in.copies.Release()
 	hasAll = true
 	for _, input := range fetched {
-		if _, _, ok := copies.Input(input); !ok {
+		if _, _, err := in.document(input); err != nil {
 			c.client.sessions.pauses.Add(c.tenant, input.Kind, c.now)
 			hasAll = false
 		}
@@ -91,14 +91,11 @@ func (c *call) checkCopies(view near.View, fetched []decision.Input) (hasAll boo
 
 func (in *inputs) missingReads(q *decision.Question, operations []string,
 	o decision.Options) (reads []session.Read) {
-	copies := in.view.Hold()
-	defer copies.Release()
-	lookUp := func(input decision.Input) (decision.Document, bool, error) {
-		return in.document(copies, input)
-	}
-	skipsBalance := q.SkipsBalance(o, lookUp)
+	in.copies = in.view.Hold()
+	defer in.copies.Release()
+	skipsBalance := q.SkipsBalance(o, in.document)
 	need := func(input decision.Input) decision.Document {
-		d, _, err := lookUp(input)
+		d, _, err := in.document(input)
 		isSkipped := skipsBalance && input.Kind == decision.KindCreditBalance
 		if err != nil && !isSkipped {
 			reads = append(reads,

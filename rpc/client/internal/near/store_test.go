@@ -39,8 +39,8 @@ func leased(s *Store, since Instant) *Shelf {
 func fieldsOf(view View, kind, key string) decision.Fields {
 	copies := view.Hold()
 	defer copies.Release()
-	d, _, _ := copies.Input(decision.Input{Kind: kind, Key: key})
-	return d.Fields
+	fields, _ := copies.Fields(kind, key)
+	return fields
 }
 
 func TestEitherClockEndsTheLease(t *testing.T) {
@@ -210,7 +210,7 @@ func TestDropWaitsForAMoment(t *testing.T) {
 		view.tenant.mu.RUnlock()
 		runtime.Gosched()
 	}
-	if _, _, ok := copies.Input(decision.Input{Kind: k.Kind, Key: k.Key}); !ok {
+	if fields, _ := copies.Fields(k.Kind, k.Key); fields == "" {
 		t.Error("a drop has changed the copies of a moment")
 	}
 	copies.Release()

@@ -52,36 +52,39 @@ func (v View) Hold() Moment {
 }
 
 // Release ends the moment.
-func (m Moment) Release() {
+func (m *Moment) Release() {
 	if m.tenant != nil {
 		m.tenant.mu.RUnlock()
 	}
 }
 
-// Input returns the document of a fresh copy, and its age. Its fields are [Absent] if the item does
-// not exist. They share memory with many other copies, so clone the texts that outlive a call.
-func (m Moment) Input(in decision.Input) (_ decision.Document, age time.Duration, ok bool) {
+// Fields returns the fields of a fresh copy, and its age. They are empty without one, and if the
+// copy has none: then [Moment.Value] has the answer. They share memory with many other copies, so
+// clone the texts that outlive a call.
+func (m *Moment) Fields(kind, key string) (decision.Fields, time.Duration) {
 	if m.tenant == nil {
-		return decision.Document{}, 0, false
+		return "", 0
 	}
-	t, e := &m.tenant.table, entry{in.Kind, in.Key}
-	if fields, age := t.fields(e, m.now); fields != "" {
-		return decision.Document{Fields: fields}, age, true
-	}
-	i := t.index(e)
-	if i < 0 {
-		return decision.Document{}, 0, false
-	}
-	// A document with an unusable part has no fields, but that part may not matter.
-	age, counts := t.head(i).term().age(m.now)
-	if !counts {
-		return decision.Document{}, 0, false
-	}
-	return decision.Document{JSON: t.at(i).bytes(valuePart)}, age, true
+	return m.tenant.table.fields(entry{kind, key}, m.now)
 }
 
-// fields returns the fields of a fresh copy, and its age. They are empty without one, and if the
-// copy has none.
+// Value returns the JSON of a fresh copy, and its age. The caller owns it.
+func (m *Moment) Value(kind, key string) (_ []byte, age time.Duration, ok bool) {
+	if m.tenant == nil {
+		return nil, 0, false
+	}
+	t := &m.tenant.table
+	i := t.index(entry{kind, key})
+	if i < 0 {
+		return nil, 0, false
+	}
+	age, counts := t.head(i).term().age(m.now)
+	if !counts {
+		return nil, 0, false
+	}
+	return t.at(i).bytes(valuePart), age, true
+}
+
 func (t *table) fields(e entry, now Instant) (decision.Fields, time.Duration) {
 	if i, h, fields := t.find(e); i >= 0 {
 		if age, counts := h.term().age(now); counts {
@@ -100,7 +103,7 @@ func (t *table) fields(e entry, now Instant) (decision.Fields, time.Duration) {
 
 var errNoFields = errors.New("an input has no fields")
 
-// Allows answers a question with yes or no, if each needed input has fields.
+// Allows answers a question with yes or no, if each needed input has [Moment.Fields].
 func (v View) Allows(q *decision.Question) (allowed, isDecided bool) {
 	if v.tenant == nil {
 		return false, false
