@@ -228,7 +228,14 @@ func TestCopiesFollowChanges(t *testing.T) {
 		}
 		c.authorize(lib.WithMaxAge(time.Hour), true, false)
 
+		// A debit counts at once only if the node's own cache has the balance before it.
+		_, err := c.nodes["n0"].Node.Read(c.Context(), "acme", "credit-balance", "ann",
+			cache.ReadOptions{})
+		if err != nil {
+			c.Fatal(err)
+		}
 		balance := fresh(`{"availableCredits":3.09}`)
+		balance.Version++
 		c.publish("credit-balance", "ann", balance)
 		c.authorize(lib, false, true) // the drop has brought the new value
 		time.Sleep(balanceTTL * 11 / 10)

@@ -120,6 +120,7 @@ func TestValueThatFollowsEndsAPause(t *testing.T) {
 		node.Set("acme", "role", "rep", unkept(role))
 		c.expectCost(lib, 1, 1, func() { c.authorize(lib, false, false) })
 		time.Sleep(originDelay)
+		c.prove()
 		c.authorize(lib, false, true)
 	})
 }

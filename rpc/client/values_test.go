@@ -16,6 +16,9 @@ func (c *cluster) invalidate(kind, key string) {
 	time.Sleep(time.Millisecond)
 }
 
+// prove lets the node send the values that wait for a proof. Each event of the test's bus has one.
+func (c *cluster) prove() { c.invalidate("config", "unread") }
+
 // originDelay is the time from the drop of a changed row to its value.
 const originDelay = 100 * time.Millisecond
 
@@ -45,6 +48,7 @@ func TestValueFollowsItsDrop(t *testing.T) {
 				node.ItemsChanged("acme", "role", []string{role})
 			}
 			time.Sleep(time.Second)
+			c.prove()
 			c.authorize(lib, false, true)
 			if s := lib.Stats(); s.Copies != 4 || s.Drops != 1 {
 				c.Errorf("%+v", s)
@@ -64,6 +68,7 @@ func TestLateValueYieldsToAnAnswer(t *testing.T) {
 		node.Set("acme", "role", "rep", unkept(`{"permissions":[]}`))
 		c.authorize(lib, false, false)
 		time.Sleep(originDelay)
+		c.prove()
 		c.authorize(lib, false, false)
 	})
 }
