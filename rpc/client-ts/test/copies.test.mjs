@@ -296,7 +296,8 @@ test("a call, a renewal, and a reset each see the inputs that came just before",
   assert.equal(copies.answer("role", "reset"), undefined);
 });
 
-// The cache begins with a copy of the value 1. An answer may not be kept. The value 0 has no digest.
+// The cache begins with a copy of the value 1. An answer may not be kept. The value 0 has no
+// digest.
 for (const [name, events, want] of [
   ["the value follows its drop", "drop, value 2", "2"],
   ["a caller has seen it", "drop, answer 2, answer 2, value 2", "2"],
