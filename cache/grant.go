@@ -20,6 +20,8 @@ var unknownSide = Side{Unknown: true}
 
 func sideOf(e *entry) Side { return Side{Value: e.Value(), Absent: e.Absent} }
 
+func sideOfDraft(d *table.Draft) Side { return Side{Value: d.Value, Absent: d.Absent} }
+
 func (s *store) widens(before, after Side) bool {
 	return s.kind.IsInput && s.tenant.cache.cfg.Widens(s.kind.Name, before, after)
 }
@@ -39,7 +41,7 @@ type grantState struct {
 // claim keep the other side.
 func (ev *event) grants(d *table.Draft) bool {
 	s, before := ev.store, ev.before()
-	if !s.widens(before, Side{Value: d.Value, Absent: d.Absent}) {
+	if !s.widens(before, sideOfDraft(d)) {
 		return false
 	}
 	// The item has one of three values now. So the other side must allow no more than the first two.
@@ -109,5 +111,5 @@ func (ev *event) followsShownGrant(d *table.Draft) bool {
 	}
 	isShown := c.grant.shownIn.Started() && c.grant.shownIn == d.Generation
 	return isShown && d.Version >= c.grant.shownVersion && d.Versioned == (c.grant.version > 0) &&
-		!s.widens(*c.other, Side{Value: d.Value, Absent: d.Absent})
+		!s.widens(*c.other, sideOfDraft(d))
 }

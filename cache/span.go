@@ -62,46 +62,67 @@ func (s *store) settlesAfter(event instant) instant {
 	return late.NewRule(s.bound(), s.bound()).CaughtUp(event)
 }
 
-// date begins the span of a draft, or continues that of the entry before it.
+// date continues the span of an item in its draft, or begins a new one.
 func (s *store) date(d *table.Draft) {
-	if !s.kind.HasSpans() || !d.State.IsValid() {
+	if !s.kind.HasSpans() {
+		return
+	}
+	old := s.lookup(d.Key)
+	if old != nil {
+		d.Since, d.Settles = max(d.Since, old.Since()), max(d.Settles, old.Settles())
+	}
+	if s.isLongAgo(d.Settles, s.now()) {
 		d.Since, d.Settles = 0, 0
-		return
 	}
-	old, value := s.lookup(d.Key), Side{Value: d.Value, Absent: d.Absent}
-	before := unknownSide
-	if old != nil && old.State != table.Stub {
-		before = sideOf(old)
+	if d.State.IsValid() && !s.continuesSpan(d, old) {
+		s.beginSpan(d, old)
 	}
-	isKnown := old.IsValid() && !s.predatesChange(old.Verified, old.Generation)
-	switch {
-	case !isKnown:
-	case d.State.HasTwoSides(): // a yes needs the other side too
-		s.continueSpan(d, old)
-		return
-	case old.HasTwoSides():
-		before = unknownSide
-		if other := s.claims.side(d.Key); other != nil {
-			before = *other
-		}
-	case old.Has(d.Value, d.Absent) || !s.widens(before, value):
-		s.continueSpan(d, old)
-		return
-	}
+}
 
+// continuesSpan reports whether a draft gives no yes that the entry before it did not. After a
+// known change, even the same value may have been gone for a while.
+func (s *store) continuesSpan(d *table.Draft, old *entry) bool {
+	switch {
+	case !old.IsValid() || s.predatesChange(old.Verified, old.Generation):
+		return false
+	case d.State.HasTwoSides(): // a yes needs the other side too
+		return true
+	case old.HasTwoSides():
+		return false
+	}
+	return old.Has(d.Value, d.Absent) || !s.widens(sideOf(old), sideOfDraft(d))
+}
+
+// beginSpan dates a new value. If that grants something, it settles only after its commit's events.
+func (s *store) beginSpan(d *table.Draft, old *entry) {
 	d.Since = s.now()
 	if readBy := d.ReadBy(); d.Source != table.FromEvent && readBy != clock.End {
 		d.Since = readBy // the entry needs no room for it
 	}
 	d.Settles = max(d.Settles, d.Since)
-	if settles := s.settlesAfter(s.announcedAt(d, old)); settles > d.Since && s.widens(before, value) {
-		d.Settles = max(d.Settles, settles)
+	settles, before := s.settlesAfter(s.announcedAt(d, old)), s.lastShown(old)
+	if settles <= d.Since || !s.widens(before, sideOfDraft(d)) {
+		return
 	}
-	var earlier *Side
-	if d.Settles > d.Since && !before.Unknown && old.Settles() <= s.bus.lastProof() {
-		earlier = &before
+	d.Settles = max(d.Settles, settles)
+	earlier := &before
+	if before.Unknown || old.Settles() > s.bus.lastProof() {
+		earlier = nil
 	}
 	s.claims.keepEarlier(d.Key, earlier)
+}
+
+// lastShown returns a state that allows no more than the origin once did. The entry may be nil.
+func (s *store) lastShown(e *entry) Side {
+	switch {
+	case e.HasTwoSides() && s.claims.side(e.Key()) != nil:
+		return *s.claims.side(e.Key())
+	case e == nil, e.HasTwoSides(), e.State == table.Stub:
+		return unknownSide
+	case !e.IsValid() && e.Source == table.FromEvent: // it may have been a grant
+		return unknownSide
+	}
+	return sideOf(e)
 }
 
 // announcedAt returns when the node learned that a draft's value is new, or 0 for a first read.
@@ -120,14 +141,6 @@ func (s *store) announcedAt(d *table.Draft, old *entry) instant {
 	}
 	at, _ := s.claims.lastEvent(d.Key)
 	return min(at, s.claims.forgotten)
-}
-
-// continueSpan gives a draft the start of an entry's span.
-func (s *store) continueSpan(d *table.Draft, old *entry) {
-	d.Since, d.Settles = max(d.Since, old.Since()), max(d.Settles, old.Settles())
-	if s.isLongAgo(d.Settles, s.now()) {
-		d.Since, d.Settles = 0, 0
-	}
 }
 
 // isLongAgo reports whether each FRESH value has a later proof or read.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
 // A copy gets a new value of an input only after the drops of its commit (C15). So any set of copies
@@ -20,10 +21,15 @@ import (
 // maxOwed limits the values that wait in a watch. Clients read the others.
 const maxOwed = 1024
 
+// owedPatience is how long such values wait for a proof, before their watch asks for one. So the
+// changes of many tenants share it.
+const owedPatience = 250 * time.Millisecond
+
 // inputs is the progress of a watch through the commits of its tenant.
 type inputs struct {
-	passed time.Duration // the watch has sent each change of an input up to this proof
-	owed   []owedValue
+	passed    time.Duration // the watch has sent each change of an input up to this proof
+	owed      []owedValue
+	isWaiting atomic.Bool // for the proof of those values
 	// A fence has ended for the request with this mark. The watch has said so up to told.
 	fenced atomic.Int64
 	told   int64
@@ -68,15 +74,34 @@ func (w *watcher) takeOwed() bool {
 	return len(w.pending) > 0
 }
 
+// awaitOwed wakes a watch when its next value may follow.
+func (s *watchSet) awaitOwed(id uint64, w *watcher) {
+	if len(w.inputs.owed) == 0 || w.inputs.isWaiting.Swap(true) {
+		return
+	}
+	settles := w.inputs.owed[0].settles
+	for _, o := range w.inputs.owed {
+		settles = min(settles, o.settles)
+	}
+	s.fences.Go(func() {
+		defer s.wake(id)
+		defer w.inputs.isWaiting.Store(false)
+		err := wakeup.Sleep(s.ctx, max(0, settles-s.node.Now())+owedPatience)
+		if err == nil && w.tenant.cache.InputsProof() < settles {
+			_ = s.node.fenceInputs(s.ctx, w.tenant, time.Now()) // the next poll tries again
+		}
+	})
+}
+
 // fence handles a request. Near caches can have their copies at once, and not at the next proof.
-func (s *watchSet) fence(ctx context.Context, r *FenceRequest) {
+func (s *watchSet) fence(r *FenceRequest) {
 	w := s.watchers[r.Watch]
 	if w == nil {
 		return
 	}
 	asked := time.Now()
 	s.fences.Go(func() {
-		if s.node.fenceInputs(ctx, w.tenant, asked) != nil {
+		if s.node.fenceInputs(s.ctx, w.tenant, asked) != nil {
 			return
 		}
 		for old := w.inputs.fenced.Load(); old < r.Mark; old = w.inputs.fenced.Load() {

@@ -49,7 +49,7 @@ const (
 )
 
 // WatchMany runs any number of watches of all kinds, with evictions, until ctx ends or send fails.
-// None of them has a goroutine or a timer: a change wakes its watch, and one sweep proves all.
+// An idle one has no goroutine and no timer: a change wakes its watch, and one sweep proves all.
 //
 // A relayed change of a Debited kind waits briefly for its value. Other relayed changes leave at
 // once, and their values follow; see [cache.KeyChange.Reread]. With [WatchCommand.ReportsReads],
@@ -59,11 +59,12 @@ const (
 // the slice.
 func (n *Node) WatchMany(ctx context.Context, commands <-chan []WatchCommand,
 	send func([]WatchUpdate) error) error {
+	ctx, cancel := context.WithCancel(ctx)
 	s := &watchSet{
-		node: n, send: send, watchers: make(map[uint64]*watcher), poke: make(chan struct{}, 1),
+		ctx: ctx, node: n, send: send, watchers: make(map[uint64]*watcher),
+		poke: make(chan struct{}, 1),
 	}
 	defer s.close()
-	ctx, cancel := context.WithCancel(ctx)
 	defer s.fences.Wait()
 	defer cancel()
 	doubted, stop := n.watchDoubts(ctx)
@@ -73,7 +74,7 @@ func (n *Node) WatchMany(ctx context.Context, commands <-chan []WatchCommand,
 	for s.flush(); s.err == nil; {
 		select {
 		case some := <-commands:
-			s.apply(ctx, some)
+			s.apply(some)
 		case <-s.poke:
 			s.pollWoken()
 		case <-doubted:
@@ -114,6 +115,7 @@ func (n *Node) watchDoubts(ctx context.Context) (_ <-chan struct{}, stop func())
 
 // watchSet is a WatchMany in progress.
 type watchSet struct {
+	ctx      context.Context // of the call
 	node     *Node
 	send     func([]WatchUpdate) error
 	err      error // of send
@@ -128,14 +130,14 @@ type watchSet struct {
 	gatheredUntil time.Time
 }
 
-func (s *watchSet) apply(ctx context.Context, commands []WatchCommand) {
+func (s *watchSet) apply(commands []WatchCommand) {
 	for _, c := range commands {
 		if c.Request != nil {
 			s.request(c.Request)
 			continue
 		}
 		if c.Fence != nil {
-			s.fence(ctx, c.Fence)
+			s.fence(c.Fence)
 			continue
 		}
 		if c.Reads != nil {
@@ -254,6 +256,7 @@ func (s *watchSet) poll(id uint64, w *watcher) {
 			u = new(Update)
 		} else if u == nil {
 			s.pollCopies(id, w, false)
+			s.awaitOwed(id, w)
 			return
 		}
 		s.updates = append(s.updates, WatchUpdate{*u, id, w.tenant.name, first, err, nil})

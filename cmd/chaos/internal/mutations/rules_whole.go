@@ -8,7 +8,7 @@ func grantMutations() []mutation {
 	return []mutation{
 		{
 			"grant-trusted", "C4: an event grants nothing by itself",
-			[]edit{always(file, "!s.widens(before, Side{Value: d.Value, Absent: d.Absent})")},
+			[]edit{always(file, "!s.widens(before, sideOfDraft(d))")},
 			wholeCases,
 		},
 		{
@@ -23,7 +23,7 @@ func grantMutations() []mutation {
 		},
 		{
 			"grant-import", "C4: nor does an imported event grant anything",
-			[]edit{never("cache/import.go", "s.widens(unknownSide, Side{Value: x.Value, Absent: d.Absent})")},
+			[]edit{never("cache/import.go", "s.widens(unknownSide, sideOfDraft(&d))")},
 			unitTest{"cache", "TestImportedEventGrantsNothing"},
 		},
 		{
