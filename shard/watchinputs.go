@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,12 +28,19 @@ const owedPatience = 250 * time.Millisecond
 
 // inputs is the progress of a watch through the commits of its tenant.
 type inputs struct {
-	passed    time.Duration // the watch has sent each change of an input up to this proof
+	passed    time.Duration // the watch has sent each change of an input up to this instant
 	owed      []owedValue
-	isWaiting atomic.Bool // for the proof of those values
-	// A fence has ended for the request with this mark. The watch has said so up to told.
-	fenced atomic.Int64
-	told   int64
+	isWaiting atomic.Bool // for those values
+	told      int64       // the last mark that the watch has sent
+
+	mu     sync.Mutex
+	fenced fenced
+}
+
+// fenced has the start and the mark of the latest fences that have ended.
+type fenced struct {
+	at   time.Duration
+	mark int64
 }
 
 type owedValue struct {
@@ -46,6 +54,13 @@ type FenceRequest struct {
 	Watch uint64
 	// Mark rises with each request, from 1.
 	Mark int64
+}
+
+// handled returns how far the node has handled the changes of the tenant's inputs.
+func (w *watcher) handled() fenced {
+	w.inputs.mu.Lock()
+	defer w.inputs.mu.Unlock()
+	return fenced{max(w.inputs.fenced.at, w.tenant.cache.InputsProof()), w.inputs.fenced.mark}
 }
 
 // owes reports whether the value of a change must wait, and then sends it later.
@@ -87,8 +102,8 @@ func (s *watchSet) awaitOwed(id uint64, w *watcher) {
 		defer s.wake(id)
 		defer w.inputs.isWaiting.Store(false)
 		err := wakeup.Sleep(s.ctx, max(0, settles-s.node.Now())+owedPatience)
-		if err == nil && w.tenant.cache.InputsProof() < settles {
-			_ = s.node.fenceInputs(s.ctx, w.tenant, time.Now()) // the next poll tries again
+		if err == nil && w.handled().at < settles {
+			w.fence(s.ctx, 0) // after a failure, the next poll tries again
 		}
 	})
 }
@@ -99,28 +114,24 @@ func (s *watchSet) fence(r *FenceRequest) {
 	if w == nil {
 		return
 	}
-	asked := time.Now()
 	s.fences.Go(func() {
-		if s.node.fenceInputs(s.ctx, w.tenant, asked) != nil {
-			return
-		}
-		for old := w.inputs.fenced.Load(); old < r.Mark; old = w.inputs.fenced.Load() {
-			w.inputs.fenced.CompareAndSwap(old, r.Mark)
-		}
+		w.fence(s.ctx, r.Mark)
 		s.wake(r.Watch)
 	})
 }
 
-// fenceInputs waits until the node has handled each change of an input before a time.
-func (n *Node) fenceInputs(ctx context.Context, t *tenant, asked time.Time) error {
-	o := cache.ReadOptions{Current: asked, ExtendsSpan: true}
-	for _, k := range n.kinds.Load().cached {
-		if !k.HasSpans() {
-			continue
-		}
-		if err := n.awaitProof(ctx, t, k, &o); err != nil { // the first one covers its equals
-			return err
+// fence waits until the node has handled each earlier change of an input, and records that.
+func (w *watcher) fence(ctx context.Context, mark int64) {
+	start := w.node.Now()
+	o := cache.ReadOptions{Current: time.Now(), ExtendsSpan: true}
+	for _, k := range w.node.kinds.Load().cached {
+		// The fence for the first kind covers all others with the same origin.
+		if k.HasSpans() && w.node.awaitProof(ctx, w.tenant, k, &o) != nil {
+			return
 		}
 	}
-	return nil
+	in := &w.inputs
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.fenced = fenced{max(in.fenced.at, start), max(in.fenced.mark, mark)}
 }
