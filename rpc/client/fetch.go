@@ -68,7 +68,7 @@ func (in *inputs) addBalance(name decision.Input, r *tenantryv1.BatchGetResult) 
 // isPaused reports whether one of the reads would probably leave no copy.
 func (c *call) isPaused(reads []session.Read) bool {
 	for i := range reads {
-		if c.client.sessions.pauses.Has(c.tenant, reads[i].Item.Kind, c.now) {
+		if c.client.sessions.pauses.Has(c.tenant, reads[i].Item.Kind, c.now, c.allInputs) {
 			return true
 		}
 	}
@@ -82,7 +82,7 @@ func (c *call) checkCopies(in *inputs, fetched []decision.Input) (hasAll bool) {
 	hasAll = true
 	for _, input := range fetched {
 		if _, _, err := in.document(input); err != nil {
-			c.client.sessions.pauses.Add(c.tenant, input.Kind, c.now)
+			c.client.sessions.pauses.Add(c.tenant, input.Kind, c.now, c.allInputs)
 			hasAll = false
 		}
 	}

@@ -138,6 +138,20 @@ func TestFewReadsWithoutProofs(t *testing.T) {
 	})
 }
 
+func TestPausesKeepNoOtherTenantFromLoading(t *testing.T) {
+	inCluster(t, 1, nil, func(c *cluster) {
+		node := c.unlisted()
+		lib := c.client(client.Config{NearCache: everyTenant})
+		const tenants = 100
+		c.expectCost(lib, tenants, tenants, func() {
+			for i := range tenants {
+				node.Set(fmt.Sprint("t", i), "user-status", "ann", unkept(""))
+				_, _ = lib.Permits(c.Context(), fmt.Sprint("t", i), "leads.create", "ann")
+			}
+		})
+	})
+}
+
 func TestTinyNearCacheReadsLittleInVain(t *testing.T) {
 	inCluster(t, 1, nil, func(c *cluster) {
 		lib := c.client(client.Config{NearCache: client.NearCache{Tenants: []string{"*"}, Bytes: 1}})

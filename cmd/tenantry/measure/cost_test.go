@@ -236,7 +236,8 @@ func (c *costCase) measure(b *testing.B) costRow {
 		if s.name == clusterSide && c.nodes == 2 {
 			c.reportFormulas(b, s.database)
 		}
-		if !c.rests && slices.Contains([]string{previousSide, clusterSide, replicasSide}, s.name) {
+		isNear := s.name == previousSide || s.name == clusterSide || s.name == replicasSide
+		if !c.rests && isNear {
 			// The preset confirms each no, so all local decisions are yeses.
 			b.ReportMetric(100-100*s.local/s.yeses, s.name+"-yeses-wait-%")
 		}

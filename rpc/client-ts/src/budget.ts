@@ -45,7 +45,7 @@ const SWEEP_COPIES = 500;
 export class Budget {
   readonly values: Values;
   readonly shortage: Shortage;
-  readonly pauses = new Pauses();
+  readonly pauses = new Pauses(() => this.limit >= MIN_BYTES && this.hasRoom());
   /** The kinds that have had a copy. Only the kinds of a node get one. */
   readonly kinds: string[] = [];
   readonly #residents: Resident[] = [];

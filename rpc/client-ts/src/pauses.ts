@@ -1,20 +1,22 @@
 import { hashOf } from "./shortage.js";
 
 const PERIOD_MS = 250;
-const SLOTS = 64;
+const SHARED_SLOTS = 64;
 
 /**
  * Remembers the kinds of a tenant for which a read has just left no copy. A decision that lacks
  * such an input asks a node at once, because it would have to after its reads too. All pauses end
  * with the current period, and the next decision tries again.
  *
- * Pauses share a few slots. So however many tenants the cache cannot keep, a period has only so
- * many reads in vain. A shared slot may send another decision to a node, but only in that period,
- * because each period assigns the slots differently. The Go library does the same.
+ * A cache without room may fail to keep any number of tenants. They then share a few slots, so a
+ * period has only so many reads in vain. Each period groups them differently. With room, a pause
+ * must not keep another tenant from loading. The Go library does the same.
  */
 export class Pauses {
   #period = -1;
   readonly #slots = new Set<number>();
+
+  constructor(private readonly hasRoom: () => boolean) {}
 
   add(tenant: string, kind: string, now: number): void {
     if (!this.hasAny(now)) this.#slots.clear();
@@ -31,6 +33,7 @@ export class Pauses {
   }
 
   #slotOf(tenant: string, kind: string): number {
-    return hashOf(`${this.#period}`, tenant, kind) % SLOTS;
+    const hash = hashOf(`${this.#period}`, tenant, kind);
+    return this.hasRoom() ? hash : hash % SHARED_SLOTS;
   }
 }

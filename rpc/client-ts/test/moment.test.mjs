@@ -93,6 +93,15 @@ test("a value that follows ends a pause", async (t) => {
   assert.equal(await costOf(1), "");
 });
 
+test("pauses keep no other tenant from loading", async (t) => {
+  const { node, costOf } = await setUp(t);
+  stopClock(t);
+  node.unkept = "user-status";
+  for (let i = 0; i < 100; i++) {
+    assert.equal(await costOf(1, [`t${i}`, "crm.leads.create", "u"]), "user-status question");
+  }
+});
+
 test("a tiny near cache reads little in vain", async (t) => {
   const { node, client } = await setUp(t, { nearCache: { tenants: ["*"], bytes: 1 } });
   stopClock(t);
