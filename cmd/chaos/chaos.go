@@ -39,9 +39,9 @@ With three or more nodes, a few tenants get many decisions and reads. Exit statu
 caches gave too few of the decisions, or of the plain reads. For nodes without a hot cache, set
 --hot-decisions and --hot-reads to 0.
 
---scenes adds tenants whose commits widen and narrow a right at once, and whose events are rolled
-back or replayed. A fresh yes must then hold in one state of the origin, and no yes may rest on an
-event alone. With --origin postgres, such events need --topics.
+A fresh yes must hold in one state of the origin, and no yes may rest on an event alone. So in the
+tenants of --scenes, commits widen and narrow a right at once, and events are rolled back or
+replayed. With --origin postgres, such events need --topics.
 
 With --for 0, each fault occurs once. kinds-restart and kinds-reload occur only if you name them.
 
@@ -81,6 +81,7 @@ With --redis none, the nodes are replicas, and the libraries reach them through 
 			s.TTL, s.MaxStale, s.Resyncs, s.Fresh = time.Minute, 5*time.Second, 1500, 99.9
 			s.HotDecisions = 300
 			s.HotReads = 200
+			s.Scenes = 4
 			s.Settle, s.Current = 20*time.Second, 30
 			s.Poll = 250 * time.Millisecond // as with the preset postgres
 			s.RelaxedProofs = true

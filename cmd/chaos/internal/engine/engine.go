@@ -261,7 +261,7 @@ func newRun(sc *Scenario, s Settings, index, count int) *Run {
 	r.checker = checker.New(r.Log, checker.Promise{
 		Bound: s.Bound, MaxLag: s.MaxLag, MaxOutage: s.MaxOutage, Grace: s.Grace,
 		Resync: time.Duration(len(r.Log.Entries)) * perResync,
-		Whole:  s.Scenes > 0,
+		Whole:  !s.MeetsPrevious,
 	})
 	return r
 }
