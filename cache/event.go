@@ -146,6 +146,9 @@ func (ev *event) apply() Outcome {
 		}
 		return OutcomeIgnoredOld
 	}
+	if c := s.claims.get(ev.Key); c != nil && ev.before().Unknown {
+		c.blindAt = ev.at
+	}
 	// A new value stays in dispute with the origin's side, until the origin agrees.
 	switch {
 	case ev.Effect == Invalidate && ev.Value != nil:

@@ -126,16 +126,21 @@ func (f *fixture) wantNewSpan(key string, want bool) {
 	}
 }
 
-func TestSpanBeginsWithAWiderValue(t *testing.T) {
+func TestOnlyKnownStepsContinueASpan(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(f *fixture)
 		isNew  bool
 	}{
 		"the same value":     {func(*fixture) {}, false},
 		"the same, in doubt": {func(f *fixture) { f.tenant.Doubt() }, false},
-		"a narrower one":     {func(f *fixture) { f.origin.put("cost", "a", doc("5", 8)) }, false},
-		"a wider one":        {func(f *fixture) { f.origin.put("cost", "a", doc("20", 8)) }, true},
+		"a revocation": {func(f *fixture) {
+			f.origin.put("cost", "a", doc("5", 8))
+			f.set("a", "5", 8)
+		}, false},
+		"a wider one": {func(f *fixture) { f.origin.put("cost", "a", doc("20", 8)) }, true},
 		// Another value may have come in between.
+		"less, without an event":  {func(f *fixture) { f.origin.put("cost", "a", doc("5", 9)) }, true},
+		"another version":         {func(f *fixture) { f.origin.put("cost", "a", doc("10", 9)) }, true},
 		"the same after an event": {func(f *fixture) { f.invalidate(f.cost, "a", 0) }, true},
 		"the same after a change of the kind": {
 			func(f *fixture) { f.tenant.KindsChanged([]*Kind{f.cost}) }, true,

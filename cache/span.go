@@ -79,8 +79,8 @@ func (s *store) date(d *table.Draft) {
 	}
 }
 
-// continuesSpan reports whether a draft gives no yes that the entry before it did not. After a
-// known change, even the same value may have been gone for a while.
+// continuesSpan reports whether a draft gives no yes that the entry before it did not. Only events
+// show each step: before any other change, the item may have allowed less for a while.
 func (s *store) continuesSpan(d *table.Draft, old *entry) bool {
 	switch {
 	case !old.IsValid() || s.predatesChange(old.Verified, old.Generation):
@@ -90,7 +90,12 @@ func (s *store) continuesSpan(d *table.Draft, old *entry) bool {
 	case old.HasTwoSides():
 		return false
 	}
-	return old.Has(d.Value, d.Absent) || !s.widens(sideOf(old), sideOfDraft(d))
+	hasOtherVersion := old.Versioned && d.Versioned && old.Version != d.Version
+	if old.Has(d.Value, d.Absent) && !hasOtherVersion {
+		return true
+	}
+	isAnnounced := d.Source == table.FromEvent || (old.Source == table.FromEvent && !hasOtherVersion)
+	return isAnnounced && old.Generation == s.generation() && !s.widens(sideOf(old), sideOfDraft(d))
 }
 
 // beginSpan dates a new value. If that grants something, it settles only after its commit's events.
@@ -112,17 +117,23 @@ func (s *store) beginSpan(d *table.Draft, old *entry) {
 	s.claims.keepEarlier(d.Key, earlier)
 }
 
-// lastShown returns a state that allows no more than the origin once did. The entry may be nil.
+// lastShown returns the state just before a change, if the origin has shown all that it allows. The
+// entry may be nil.
 func (s *store) lastShown(e *entry) Side {
-	switch {
-	case e.HasTwoSides() && s.claims.side(e.Key()) != nil:
-		return *s.claims.side(e.Key())
-	case e == nil, e.HasTwoSides(), e.State == table.Stub:
-		return unknownSide
-	case !e.IsValid() && e.Source == table.FromEvent: // it may have been a grant
+	if e == nil || e.State == table.Stub {
 		return unknownSide
 	}
-	return sideOf(e)
+	c := s.claims.get(e.Key())
+	switch {
+	case e.HasTwoSides() && c != nil && c.other != nil:
+		return *c.other
+	case e.HasTwoSides():
+	case e.IsValid() && s.isProven(e.Generation, s.bus.lastProof(), s.now()):
+		return sideOf(e)
+	case !e.IsValid() && e.Source != table.FromEvent && c != nil && c.blindAt < e.Verified:
+		return sideOf(e)
+	}
+	return unknownSide
 }
 
 // announcedAt returns when the node learned that a draft's value is new, or 0 for a first read.

@@ -63,7 +63,8 @@ type grant struct{ permissions, except []string }
 func parseGrant(i Item, hasExceptions bool) (g grant) {
 	permissions, except := grantFields(i.JSON)
 	var ok bool
-	if g.permissions, ok = Names(permissions); ok && hasExceptions && !isNull(except) {
+	g.permissions, ok = Names(permissions)
+	if ok && hasExceptions && !isNull(except) {
 		g.except, ok = Names(except)
 	}
 	if !ok {

@@ -173,7 +173,8 @@ func (s *Service) decide(q *Question, settings decision.Settings, inputs []dispa
 	if err != nil {
 		return d, err
 	}
-	if d.tears = s.findTears(q, settings, &d.Verdict, inputs, read); len(d.tears) == 0 {
+	d.tears = s.findTears(q, settings, &d.Verdict, inputs, read)
+	if len(d.tears) == 0 {
 		d.Freshness = s.dispatcher.Combine(inputs, !q.SkipsToken)
 	}
 	return d, nil

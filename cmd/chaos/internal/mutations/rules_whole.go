@@ -1,7 +1,5 @@
 package mutations
 
-var wholeCases = unitTest{"cmd/tenantry/internal/node", "TestWholeCases"}
-
 // grantMutations break the rule that an event grants nothing by itself.
 func grantMutations() []mutation {
 	const file = "cache/grant.go"
@@ -9,7 +7,7 @@ func grantMutations() []mutation {
 		{
 			"grant-trusted", "C4: an event grants nothing by itself",
 			[]edit{always(file, "!s.widens(before, sideOfDraft(d))")},
-			wholeCases,
+			inNodes("TestWholeCases"),
 		},
 		{
 			"grant-in-doubt", "C4: an entry in doubt vouches for no event",
@@ -34,12 +32,12 @@ func grantMutations() []mutation {
 		{
 			"grant-busy-wallet", "C4: a busy wallet is FRESH after the read that shows its top-up",
 			[]edit{never("cache/event.go", "ev.followsShownGrant(&d)")},
-			wholeCases,
+			inNodes("TestWholeCases"),
 		},
 		{
 			"grant-revokes-at-once", "C4: an event that also grants revokes without a read",
 			[]edit{never("rpc/internal/entitlement/dispute.go", "s.inputs[i].Origin.Earlier")},
-			wholeCases,
+			inNodes("TestWholeCases"),
 		},
 	}
 }
@@ -51,27 +49,37 @@ func spanMutations() []mutation {
 		{
 			"span-ignored", "C15: the inputs of a yes held together",
 			[]edit{always(tears, "!isYoung")},
-			wholeCases,
+			inNodes("TestWholeCases"),
 		},
 		{
 			"span-settles", "C15: no proof covers a commit while its service may still publish",
 			[]edit{always(file, "s.kind.Relayed")},
-			wholeCases,
+			inNodes("TestWholeCases"),
 		},
 		{
 			"span-earlier", "C15: a yes that the earlier value gave needs no read",
 			[]edit{never(tears, "s.heldEarlier(q, settings, inputs, read)")},
-			wholeCases,
+			inNodes("TestWholeCases"),
 		},
 		{
 			"span-peer", "C15: spans travel between nodes",
 			[]edit{never("rpc/peerservice.go", "read.GetForDecision() || res.Since != 0")},
-			wholeCases,
+			inNodes("TestWholeCases"),
 		},
 		{
 			"span-change", "C15: a known change ends a span, even if the value comes back",
 			[]edit{never(file, "s.predatesChange(old.Verified, old.Generation)")},
-			unitTest{"cache", "TestSpanBeginsWithAWiderValue"},
+			unitTest{"cache", "TestOnlyKnownStepsContinueASpan"},
+		},
+		{
+			"span-unseen", "C15: so does a change that no event has shown",
+			[]edit{always(file, "isAnnounced && old.Generation == s.generation()")},
+			unitTest{"cache", "TestOnlyKnownStepsContinueASpan"},
+		},
+		{
+			"span-blind", "C15: after two events without values, the earlier state is unknown",
+			[]edit{always(file, "c.blindAt < e.Verified")},
+			inNodes("TestWholeCases"),
 		},
 		{
 			"span-removal", "C15: an item that a list removes begins a span",
@@ -86,22 +94,22 @@ func spanMutations() []mutation {
 		{
 			"span-watch", "C15: a watch sends a new value after the drops of its commit",
 			[]edit{never("shard/watch.go", "w.owes(c, &a)")},
-			wholeCases,
+			inNodes("TestWholeCases"),
 		},
 		{
 			"span-read", "C15: a read that overtakes the feed gives no copy",
 			[]edit{never("rpc/internal/feed/feed.go", "f.IsBehind(res)")},
-			wholeCases,
+			inNodes("TestWholeCases"),
 		},
 		{
 			"span-fence", "C15: a fence gives a library the copy of a first read",
 			[]edit{skip("rpc/internal/session/read.go", "r.follower.feed.CatchUp(ctx, &res)")},
-			unitTest{"cmd/tenantry/internal/node", "TestFirstReadOfAnItemGivesACopy"},
+			inNodes("TestFirstReadOfAnItemGivesACopy"),
 		},
 		{
 			"span-inputs", "C15: the inputs of a small tenant have no value of half a commit",
 			[]edit{never("shard/watchcopies.go", "c.Settles > w.inputs.passed")},
-			unitTest{"cmd/tenantry/internal/node", "TestNewLibraryGetsNoHalfOfACommit"},
+			inNodes("TestNewLibraryGetsNoHalfOfACommit"),
 		},
 		{
 			"span-hot-reader", "C15: a decision uses the copies of one moment",
