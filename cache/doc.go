@@ -37,13 +37,14 @@
 //
 // Beyond the table:
 //
-//   - An event that may allow more than the entry leads to Granting, unless the table says Disputed.
-//     The other value is then the earlier one (grant.go).
+//   - An event that may allow more than the entry leads to Granting, unless the table says
+//     Disputed. The other value is then the earlier one (grant.go).
 //   - A deletion sets an absence, which is never Trusted at once. Without ConfirmAfter, a value is.
 //   - An event or a result with an unexplained lower version moves nothing, and asks for a recheck.
 //     A result that began before the entry was verified moves nothing either.
-//   - Only a result ends a dispute, or a debit after a revoked result that has shown the grant. If an
-//     event has made the entry Outdated meanwhile, the value of the next event is Disputed again.
+//   - Only a result ends a dispute, or a debit after a revoked result that has shown the grant. If
+//     an event has made the entry Outdated meanwhile, the value of the next event is Disputed
+//     again.
 //   - An import brings the state along. An unconfirmed value older than ConfirmAfter is Disputed.
 //   - FRESH and PROVISIONAL also take a proof or a recent read, a TTL that has not ended, and no
 //     overdue check. That is computed at each read, and never stored (freshness.go).

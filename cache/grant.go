@@ -12,8 +12,8 @@ import (
 //  2. Plain reads get the event's value. A yes that both sides give is an answer too.
 //  3. A decision that needs the new permission waits for a read, which ends the state.
 
-// Widening reports whether a new state of an item may allow a request that the earlier one does not.
-// It must be fast.
+// Widening reports whether a new state of an item may allow a request that the earlier one does
+// not. It must be fast.
 type Widening func(kind string, before, after Side) bool
 
 var unknownSide = Side{Unknown: true}
@@ -101,8 +101,8 @@ func (g *grantState) noteShown(r *result) {
 	}
 }
 
-// followsShownGrant reports whether an event only takes away from a result that has shown the latest
-// grant. The debits of a busy wallet revoke each read, so no result could end its dispute.
+// followsShownGrant reports whether an event only takes away from a result that has shown the
+// latest grant. The debits of a busy wallet revoke each read, so no result could end its dispute.
 func (ev *event) followsShownGrant(d *table.Draft) bool {
 	s := ev.store
 	c := s.claims.get(ev.Key)

@@ -54,7 +54,8 @@ func (s *store) leaveToLeader(d *table.Draft, old *entry) {
 
 // leaderConfirms reports whether the leader may do an entry's check.
 func leaderConfirms(h *table.Head) bool {
-	return h.Next == due.Rollback || (h.Next == due.Confirm && h.State == table.Granting && h.Versioned)
+	isGrant := h.Next == due.Confirm && h.State == table.Granting && h.Versioned
+	return isGrant || h.Next == due.Rollback
 }
 
 func (s *store) asksLeader(key string) bool {

@@ -165,7 +165,8 @@ func (s *store) restartSpan(d *table.Draft) {
 	}
 }
 
-// dateRemoval comes before a list removes an entry, whose item then shares the span of all absences.
+// dateRemoval comes before a list removes an entry, whose item then shares the span of all
+// absences.
 func (s *store) dateRemoval(e *entry) {
 	rest := s.table.Rest()
 	if rest == nil || (e.IsValid() && e.Absent) || !s.widens(unknownSide, Side{Absent: true}) {

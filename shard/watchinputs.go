@@ -11,8 +11,8 @@ import (
 	"github.com/tenantry/tenantry/cache/wakeup"
 )
 
-// A copy gets a new value of an input only after the drops of its commit (C15). So any set of copies
-// is consistent, and those who keep them need no rule of their own:
+// A copy gets a new value of an input only after the drops of its commit (C15). So any set of
+// copies is consistent, and those who keep them need no rule of their own:
 //
 //  1. A commit widens a role, and takes Ann out of it. The watch sends the role's change at once,
 //     but without the value.
@@ -76,7 +76,8 @@ func (w *watcher) owes(c *cache.KeyChange, value *cache.Answer) bool {
 	return true
 }
 
-// takeOwed makes the values pending that have waited long enough, and reports whether there are any.
+// takeOwed makes the values pending that have waited long enough, and reports whether there are
+// any.
 func (w *watcher) takeOwed() bool {
 	w.inputs.owed = slices.DeleteFunc(w.inputs.owed, func(o owedValue) bool {
 		if o.settles > w.inputs.passed {

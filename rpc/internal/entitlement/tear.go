@@ -122,7 +122,8 @@ func (m *mending) run(ctx context.Context, run func(*attempt) error) (*attempt, 
 	return a, err
 }
 
-// mend reads the inputs with a tear again. It returns a source that knows all inputs of the attempt.
+// mend reads the inputs with a tear again. It returns a source that knows all inputs of the
+// attempt.
 func (m *mending) mend(ctx context.Context, a *attempt) readInput {
 	known := make(map[request.Key]*dispatch.Input, len(a.inputs))
 	for i := range a.inputs {

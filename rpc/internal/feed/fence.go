@@ -9,8 +9,8 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 )
 
-// A read can overtake the feed. So its value becomes a copy only after the feed has brought the other
-// changes of its commit (C15). The next regular proof would show that, but a fence is sooner.
+// A read can overtake the feed. So its value becomes a copy only after the feed has brought the
+// other changes of its commit (C15). The next regular proof would show that, but a fence is sooner.
 
 // fencePatience limits the wait for a fence. After it, the client lets a node decide.
 const fencePatience = 100 * time.Millisecond
@@ -26,7 +26,9 @@ func (f *Feed) IsBehind(res *dispatch.Result) bool {
 	return res.Settles != 0 && !f.hasPassed(f.hub.cfg.Dispatcher.TimeOf(res.Settles))
 }
 
-func (f *Feed) hasPassed(t time.Time) bool { return !t.After(f.proven) || !t.After(f.fences.passed) }
+func (f *Feed) hasPassed(t time.Time) bool {
+	return !t.After(f.proven) || !t.After(f.fences.passed)
+}
 
 // CatchUp waits briefly until the feed is not behind a value. Callers hold no lock.
 func (f *Feed) CatchUp(ctx context.Context, res *dispatch.Result) {

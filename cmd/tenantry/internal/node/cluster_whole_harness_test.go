@@ -81,7 +81,9 @@ type firmState struct {
 // allows knows nothing of the product's rules, and nothing of exceptions.
 func (s firmState) allows(user, operation string) bool {
 	u, price := s.facts["user "+user], s.facts["price "+operation]
-	permits := func(role string) bool { return slices.Contains(s.facts["role "+role].words, operation) }
+	permits := func(role string) bool {
+		return slices.Contains(s.facts["role "+role].words, operation)
+	}
 	return u.exists() && u.words[0] == "active" && slices.ContainsFunc(u.words[1:], permits) &&
 		price.exists() && price.number() <= s.facts["balance "+user].number()
 }

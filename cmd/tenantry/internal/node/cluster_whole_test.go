@@ -165,7 +165,8 @@ func (f *firm) wantAnswer(way, user, rest string) (problem string) {
 func (f *firm) wantValue(rest string) (problem string) {
 	item, start := parseFact(rest), time.Now()
 	e, err := f.library.Get(f.Context(), f.tenant, item.kind, item.key)
-	if err != nil || !strings.Contains(string(e.Value), item.words[1]) || time.Since(start) >= firmLatency {
+	isAtOnce := time.Since(start) < firmLatency
+	if err != nil || !strings.Contains(string(e.Value), item.words[1]) || !isAtOnce {
 		return fmt.Sprintf("got %s, %v after %v", e.Value, err, time.Since(start))
 	}
 	return ""

@@ -524,7 +524,7 @@ type SessionResult struct {
 	// With keep_ms, it holds until the whole tenant is dropped or released. Clients fold
 	// no names.
 	Key string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
-	// Names the copy in renewals. 0 means that the node sends none.
+	// Names the value, also without keep_ms. 0 means that the node sends none.
 	Digest uint64 `protobuf:"fixed64,6,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The response to a question. Without one, `result` has the error.
 	//
@@ -927,7 +927,7 @@ type SessionDrop struct {
 	Key  string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
 	// Optional. The new entry, if it is fresh and has at most 1 KiB. Take it only in
 	// place of a copy that a drop has deleted: this one, or an earlier one without a
-	// result for the entry since. Its keep_ms counts from the sending of the latest
+	// result of another digest since. Its keep_ms counts from the sending of the latest
 	// answered ping.
 	//
 	// If the node learns the value after the change, a second drop brings it.

@@ -45,7 +45,8 @@ type SessionServiceClient interface {
 	//   - The lease of its session runs. A late pong only pauses the copies.
 	//   - Its session is open. Copies never pass to another session or token.
 	//
-	// Nodes may differ in their kinds, so take all inputs of a decision from one session.
+	// Take all inputs of a decision from one session, because nodes may differ in their kinds.
+	// Except for the balance, they must be copies at one moment. Otherwise ask a `question`.
 	//
 	// The stream ends without an error if the node stops, or if the token's permissions,
 	// the kinds, or the settings of decisions change. Send open reads again in another
@@ -99,7 +100,8 @@ type SessionServiceHandler interface {
 	//   - The lease of its session runs. A late pong only pauses the copies.
 	//   - Its session is open. Copies never pass to another session or token.
 	//
-	// Nodes may differ in their kinds, so take all inputs of a decision from one session.
+	// Take all inputs of a decision from one session, because nodes may differ in their kinds.
+	// Except for the balance, they must be copies at one moment. Otherwise ask a `question`.
 	//
 	// The stream ends without an error if the node stops, or if the token's permissions,
 	// the kinds, or the settings of decisions change. Send open reads again in another

@@ -277,7 +277,7 @@ export type SessionResult = Message<"tenantry.v1.SessionResult"> & {
   key: string;
 
   /**
-   * Names the copy in renewals. 0 means that the node sends none.
+   * Names the value, also without keep_ms. 0 means that the node sends none.
    *
    * @generated from field: fixed64 digest = 6;
    */
@@ -485,7 +485,7 @@ export type SessionDrop = Message<"tenantry.v1.SessionDrop"> & {
   /**
    * Optional. The new entry, if it is fresh and has at most 1 KiB. Take it only in
    * place of a copy that a drop has deleted: this one, or an earlier one without a
-   * result for the entry since. Its keep_ms counts from the sending of the latest
+   * result of another digest since. Its keep_ms counts from the sending of the latest
    * answered ping.
    *
    * If the node learns the value after the change, a second drop brings it.
@@ -700,7 +700,8 @@ export const SessionService: GenService<{
    *   - The lease of its session runs. A late pong only pauses the copies.
    *   - Its session is open. Copies never pass to another session or token.
    *
-   * Nodes may differ in their kinds, so take all inputs of a decision from one session.
+   * Take all inputs of a decision from one session, because nodes may differ in their kinds.
+   * Except for the balance, they must be copies at one moment. Otherwise ask a `question`.
    *
    * The stream ends without an error if the node stops, or if the token's permissions,
    * the kinds, or the settings of decisions change. Send open reads again in another
