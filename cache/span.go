@@ -55,6 +55,7 @@ func (k *Kind) HasSpans() bool {
 }
 
 // settlesAfter returns when a service has published all events of a commit, given the first one.
+// It has as long as a replica may lag, even if MaxLag says that none does.
 func (s *store) settlesAfter(event instant) instant {
 	if s.kind.Relayed {
 		return 0
@@ -154,8 +155,11 @@ func (s *store) announcedAt(d *table.Draft, old *entry) instant {
 	return min(at, s.claims.forgotten)
 }
 
-// isLongAgo reports whether each FRESH value has a later proof or read.
-func (s *store) isLongAgo(settles, now instant) bool { return now.Sub(settles) > s.bound() }
+// isLongAgo reports whether each other input of a decision has a later proof or read. It was FRESH
+// when the decision began, which may have waited for two reads since.
+func (s *store) isLongAgo(settles, now instant) bool {
+	return now.Sub(settles) > s.bound()+2*s.tenant.cache.cfg.OriginTimeout
+}
 
 // restartSpan begins a new span for the same value.
 func (s *store) restartSpan(d *table.Draft) {
@@ -182,7 +186,7 @@ func (s *store) span(e *entry, proof, now instant) (span Span) {
 	if !s.kind.HasSpans() {
 		return span
 	}
-	if settles := e.Settles(); !s.isLongAgo(settles, now) {
+	if settles := e.Settles(); settles != 0 && !s.isLongAgo(settles, now) {
 		span.Since, span.Settles = time.Duration(e.Since()), time.Duration(settles)
 	}
 	if e.Source != table.FromEvent {
