@@ -16,7 +16,7 @@ import (
 // not. It must be fast.
 type Widening func(kind string, before, after Side) bool
 
-var unknownSide = Side{Unknown: true}
+func unknownSide() Side { return Side{Unknown: true} }
 
 func sideOf(e *entry) Side { return Side{Value: e.Value(), Absent: e.Absent} }
 
@@ -50,7 +50,7 @@ func (ev *event) grants(d *table.Draft) bool {
 		case !s.widens(before, *other):
 			before = *other
 		case s.widens(*other, before):
-			before = unknownSide
+			before = unknownSide()
 		}
 	}
 	s.claims.keepSide(ev.Key, &before)
@@ -67,7 +67,7 @@ func (ev *event) before() Side {
 	e := s.lookup(ev.Key)
 	isCurrent := e.IsValid() && e.Generation.Started() && e.Generation == s.generation()
 	if !isCurrent || ev.at >= e.Expires || (e.State == table.Disputed && s.otherSide(e) == nil) {
-		return unknownSide
+		return unknownSide()
 	}
 	return sideOf(e)
 }
@@ -85,7 +85,7 @@ func (s *store) otherSide(e *entry) *Side {
 		}
 		return side
 	}
-	earlier := unknownSide
+	earlier := unknownSide()
 	if side != nil {
 		earlier = *side
 	}

@@ -321,7 +321,7 @@ func (i *importTarget) draft(old *entry, x *ExportedEntry) table.Draft {
 		d.State, d.Next, d.Due = table.Provisional, due.Confirm, d.Verified.Add(s.kind.checkDelay())
 		if x.Age > s.kind.ConfirmAfter && s.lag().MaxLag > 0 { // the origin may have contradicted it
 			d.State = table.Disputed
-		} else if s.widens(unknownSide, sideOfDraft(&d)) {
+		} else if s.widens(unknownSide(), sideOfDraft(&d)) {
 			d.State = table.Granting
 		}
 	case x.FromEvent && x.Unsettled:

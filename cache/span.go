@@ -35,7 +35,7 @@ func (s *Span) Reaches(other *Span) bool {
 }
 
 // Shift returns the span on a clock that is ahead by at least one duration, and at most another.
-func (s Span) Shift(least, most time.Duration) Span {
+func (s *Span) Shift(least, most time.Duration) Span {
 	shift := func(at, by time.Duration) time.Duration {
 		if at == 0 {
 			return 0
@@ -122,7 +122,7 @@ func (s *store) beginSpan(d *table.Draft, old *entry) {
 // entry may be nil.
 func (s *store) lastShown(e *entry) Side {
 	if e == nil || e.State == table.Stub {
-		return unknownSide
+		return unknownSide()
 	}
 	c := s.claims.get(e.Key())
 	switch {
@@ -134,7 +134,7 @@ func (s *store) lastShown(e *entry) Side {
 	case !e.IsValid() && e.Source != table.FromEvent && c != nil && c.blindAt < e.Verified:
 		return sideOf(e)
 	}
-	return unknownSide
+	return unknownSide()
 }
 
 // announcedAt returns when the node learned that a draft's value is new, or 0 for a first read.
@@ -173,7 +173,7 @@ func (s *store) restartSpan(d *table.Draft) {
 // absences.
 func (s *store) dateRemoval(e *entry) {
 	rest := s.table.Rest()
-	if rest == nil || (e.IsValid() && e.Absent) || !s.widens(unknownSide, Side{Absent: true}) {
+	if rest == nil || (e.IsValid() && e.Absent) || !s.widens(unknownSide(), Side{Absent: true}) {
 		return
 	}
 	d := rest.Draft()

@@ -99,12 +99,12 @@ func (s *watchSet) awaitOwed(id uint64, w *watcher) {
 	for _, o := range w.inputs.owed {
 		settles = min(settles, o.settles)
 	}
-	s.fences.Go(func() {
+	s.spawn(func(ctx context.Context) {
 		defer s.wake(id)
 		defer w.inputs.isWaiting.Store(false)
-		err := wakeup.Sleep(s.ctx, max(0, settles-s.node.Now())+owedPatience)
+		err := wakeup.Sleep(ctx, max(0, settles-s.node.Now())+owedPatience)
 		if err == nil && w.handled().at < settles {
-			w.fence(s.ctx, 0) // after a failure, the next poll tries again
+			w.fence(ctx, 0) // after a failure, the next poll tries again
 		}
 	})
 }
@@ -115,8 +115,8 @@ func (s *watchSet) fence(r *FenceRequest) {
 	if w == nil {
 		return
 	}
-	s.fences.Go(func() {
-		w.fence(s.ctx, r.Mark)
+	s.spawn(func(ctx context.Context) {
+		w.fence(ctx, r.Mark)
 		s.wake(r.Watch)
 	})
 }

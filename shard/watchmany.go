@@ -59,14 +59,15 @@ const (
 // the slice.
 func (n *Node) WatchMany(ctx context.Context, commands <-chan []WatchCommand,
 	send func([]WatchUpdate) error) error {
+	var fences sync.WaitGroup
+	defer fences.Wait()
 	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	s := &watchSet{
-		ctx: ctx, node: n, send: send, watchers: make(map[uint64]*watcher),
-		poke: make(chan struct{}, 1),
+		node: n, send: send, watchers: make(map[uint64]*watcher), poke: make(chan struct{}, 1),
+		spawn: func(wait func(context.Context)) { fences.Go(func() { wait(ctx) }) },
 	}
 	defer s.close()
-	defer s.fences.Wait()
-	defer cancel()
 	doubted, stop := n.watchDoubts(ctx)
 	defer stop()
 	ticker := time.NewTicker(n.proofInterval())
@@ -115,14 +116,14 @@ func (n *Node) watchDoubts(ctx context.Context) (_ <-chan struct{}, stop func())
 
 // watchSet is a WatchMany in progress.
 type watchSet struct {
-	ctx      context.Context // of the call
 	node     *Node
 	send     func([]WatchUpdate) error
 	err      error // of send
 	watchers map[uint64]*watcher
 	updates  []WatchUpdate // not sent yet
 	poke     chan struct{}
-	fences   sync.WaitGroup
+	// spawn runs a wait for a fence. It ends with the call.
+	spawn func(wait func(context.Context))
 
 	mu    sync.Mutex
 	woken map[uint64]struct{}

@@ -21,7 +21,7 @@ func grantMutations() []mutation {
 		},
 		{
 			"grant-import", "C4: nor does an imported event grant anything",
-			[]edit{never("cache/import.go", "s.widens(unknownSide, sideOfDraft(&d))")},
+			[]edit{never("cache/import.go", "s.widens(unknownSide(), sideOfDraft(&d))")},
 			unitTest{"cache", "TestImportedEventGrantsNothing"},
 		},
 		{
