@@ -22,9 +22,9 @@ import (
 // maxOwed limits the values that wait in a watch. Clients read the others.
 const maxOwed = 1024
 
-// owedPatience is how long such values wait for a proof, before their watch asks for one. So the
-// changes of many tenants share it.
-const owedPatience = 250 * time.Millisecond
+// Such values wait for owedPatience before their watch asks for a proof, so that the changes of
+// many tenants share it. A decision usually asks sooner, so the watch looks at each owedPoll.
+const owedPatience, owedPoll = 250 * time.Millisecond, 25 * time.Millisecond
 
 // inputs is the progress of a watch through the commits of its tenant.
 type inputs struct {
@@ -102,9 +102,16 @@ func (s *watchSet) awaitOwed(id uint64, w *watcher) {
 	s.spawn(func(ctx context.Context) {
 		defer s.wake(id)
 		defer w.inputs.isWaiting.Store(false)
-		err := wakeup.Sleep(ctx, max(0, settles-s.node.Now())+owedPatience)
-		if err == nil && w.handled().at < settles {
-			w.fence(ctx, 0) // after a failure, the next poll tries again
+		early := max(0, settles-s.node.Now())
+		end := s.node.Now() + early + owedPatience
+		for pause := early + owedPoll; wakeup.Sleep(ctx, pause) == nil; pause = owedPoll {
+			if w.handled().at >= settles {
+				return
+			}
+			if s.node.Now() >= end {
+				w.fence(ctx, 0) // after a failure, the next poll tries again
+				return
+			}
 		}
 	})
 }
