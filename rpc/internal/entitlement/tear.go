@@ -30,15 +30,19 @@ type tear struct {
 // findTears returns nothing unless a verdict is a torn yes.
 func (s *Service) findTears(q *Question, settings decision.Settings, v *decision.Verdict,
 	inputs []dispatch.Input, read readInput) []tear {
-	isYoung := false
+	var latest tear
 	for i := range inputs {
 		in := &inputs[i]
 		if in.Err == nil && (in.StandsIn || in.State == cache.Stale) { // it promises nothing
 			return nil
 		}
-		isYoung = isYoung || in.Since != 0
+		latest.reach(in.Span)
 	}
-	if !isYoung || !v.Allowed() || s.dispatcher.KeepsNothing() {
+	isWhole := true // nearly all decisions need no comparison of pairs
+	for i := range inputs {
+		isWhole = isWhole && (inputs[i].Reaches(&latest.target) || inputs[i].Span == cache.Span{})
+	}
+	if isWhole || !v.Allowed() || s.dispatcher.KeepsNothing() {
 		return nil
 	}
 	tears := s.compareSpans(q, v, inputs)

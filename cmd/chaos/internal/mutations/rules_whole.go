@@ -48,7 +48,7 @@ func spanMutations() []mutation {
 	return []mutation{
 		{
 			"span-ignored", "C15: the inputs of a yes held together",
-			[]edit{always(tears, "!isYoung")},
+			[]edit{always(tears, "isWhole || !v.Allowed()")},
 			inNodes("TestWholeCases"),
 		},
 		{
