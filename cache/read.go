@@ -48,11 +48,16 @@ type Answer struct {
 	Value  []byte
 	State  State
 	Source Source
+	// Absent is set if the item does not exist. Value is then empty.
+	Absent bool
+	// StandsIn is set if the value is from memory because the origin fails, and is not in dispute. The
+	// state is then never FRESH.
+	StandsIn bool
+	// Version is valid only if Versioned is set.
+	Versioned bool
+	Version   uint64
 	// Age is the time since the value was last verified.
 	Age time.Duration
-	// Version is valid only if Versioned is set.
-	Version   uint64
-	Versioned bool
 	// AsOf is an instant at which the value was current, on the clock of [Cache.Now]: the start of
 	// the verifying origin read, or the arrival of the event. It identifies the answer among all
 	// answers of this node for the entry.
@@ -60,11 +65,6 @@ type Answer struct {
 	// ReadBy is an instant by which the value had been read or announced. An origin read that begins
 	// later returns the same value or a newer one.
 	ReadBy time.Duration
-	// Absent is set if the item does not exist. Value is then empty.
-	Absent bool
-	// StandsIn is set if the value is from memory because the origin fails, and is not in dispute. The
-	// state is then never FRESH.
-	StandsIn bool
 	// Silence is for how long the node may have missed changes of a value that stands in. It is at
 	// least 1 ns, or 0 if that is unknown.
 	Silence time.Duration

@@ -190,7 +190,7 @@ func (s *Service) applyRules(q *Question, settings decision.Settings, inputs []d
 				return decision.Document{}, false, errNotNeeded
 			}
 			i, k := 0, s.names.Key(q.key(name.Kind, name.Key))
-			for i < len(inputs) && inputs[i].Key != k {
+			for i < len(inputs) && (inputs[i].Key.Key != k.Key || inputs[i].Key.Kind != k.Kind) {
 				i++
 			}
 			if i == len(inputs) {
