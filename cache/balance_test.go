@@ -157,7 +157,7 @@ func TestOfferedBalanceIsInUse(t *testing.T) {
 func TestDebitOfAnUnusedBalanceCountsAtOnce(t *testing.T) {
 	withBalance(t, func(f *fixture) {
 		f.origin.put("user", "u", doc("100", 0)) // it lags
-		for range 100 {
+		for range 3 {                            // the check of the first one is not overdue yet
 			f.setBalance("50", 0)
 			f.prove(time.Second)
 		}

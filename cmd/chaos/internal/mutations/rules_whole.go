@@ -7,7 +7,7 @@ func grantMutations() []mutation {
 		{
 			"grant-trusted", "C4: an event grants nothing by itself",
 			[]edit{always(file, "!s.widens(before, sideOfDraft(d))")},
-			inNodes("TestWholeCases"),
+			inNodes("TestGrantCases"),
 		},
 		{
 			"grant-in-doubt", "C4: an entry in doubt vouches for no event",
@@ -32,12 +32,12 @@ func grantMutations() []mutation {
 		{
 			"grant-busy-wallet", "C4: a busy wallet is FRESH after the read that shows its top-up",
 			[]edit{never("cache/event.go", "ev.followsShownGrant(&d)")},
-			inNodes("TestWholeCases"),
+			inNodes("TestGrantCases"),
 		},
 		{
 			"grant-revokes-at-once", "C4: an event that also grants revokes without a read",
 			[]edit{never("rpc/internal/entitlement/dispute.go", "s.inputs[i].Origin.Earlier")},
-			inNodes("TestWholeCases"),
+			inNodes("TestGrantCases"),
 		},
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,30 +13,30 @@ import (
 	"time"
 )
 
-// Each case in testdata/whole runs for each way of asking. Its README explains the lines.
-func TestWholeCases(t *testing.T) {
+func TestGrantCases(t *testing.T) { playCases(t, "testdata/whole/grants.txt") }
+
+func TestWholeCases(t *testing.T) { playCases(t, "testdata/whole/together.txt") }
+
+// playCases runs each case of a file for each way of asking. The README there explains the lines.
+func playCases(t *testing.T, file string) {
+	t.Helper()
 	t.Parallel()
-	files, _ := filepath.Glob("testdata/whole/*.txt")
-	if len(files) == 0 {
-		t.Fatal("no cases")
+	text, err := os.ReadFile(file)
+	sections := strings.Split(string(text), "\n## ")[1:]
+	if err != nil || len(sections) == 0 {
+		t.Fatal("no cases:", err)
 	}
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
+	for _, section := range sections {
+		title, body, _ := strings.Cut(section, "\n")
+		settings := crmLive
+		if _, own, ok := strings.Cut(body, "settings "); ok {
+			own, _, _ = strings.Cut(own, "\n")
+			settings = strings.ReplaceAll(own, "; ", "\n")
 		}
-		for _, section := range strings.Split(string(text), "\n## ")[1:] {
-			title, body, _ := strings.Cut(section, "\n")
-			settings := crmLive
-			if _, own, ok := strings.Cut(body, "settings "); ok {
-				own, _, _ = strings.Cut(own, "\n")
-				settings = strings.ReplaceAll(own, "; ", "\n")
-			}
-			for way := range firmWays {
-				t.Run(title+"/"+way, func(t *testing.T) {
-					inFirm(t, settings, func(f *firm) { f.play(way, body) })
-				})
-			}
+		for way := range firmWays {
+			t.Run(title+"/"+way, func(t *testing.T) {
+				inFirm(t, settings, func(f *firm) { f.play(way, body) })
+			})
 		}
 	}
 }
