@@ -53,6 +53,9 @@ func (ev *event) grants(d *table.Draft) bool {
 			before = unknownSide()
 		}
 	}
+	if s.lag().MaxLag <= 0 && s.claims.get(ev.Key) == nil {
+		s.claims.add(ev.Key, ev.at) // it hears no event, and only keeps the side
+	}
 	s.claims.keepSide(ev.Key, &before)
 	if c := s.claims.get(ev.Key); c != nil {
 		c.grant = grantState{at: ev.at, version: d.Version}
@@ -66,7 +69,7 @@ func (ev *event) before() Side {
 	s := ev.store
 	e := s.lookup(ev.Key)
 	isCurrent := e.IsValid() && e.Generation.Started() && e.Generation == s.generation()
-	if !isCurrent || ev.at >= e.Expires || (e.State == table.Disputed && s.otherSide(e) == nil) {
+	if !isCurrent || ev.at >= e.Expires || (e.HasTwoSides() && s.otherSide(e) == nil) {
 		return unknownSide()
 	}
 	return sideOf(e)
@@ -79,18 +82,17 @@ func (s *store) otherSide(e *entry) *Side {
 		return nil
 	}
 	side := s.claims.side(e.Key())
-	if e.State != table.Granting {
-		if side != nil && side.Unknown {
-			return nil
-		}
-		return side
+	switch {
+	case side == nil:
+		return nil
+	case e.State == table.Granting:
+		earlier := *side
+		earlier.Earlier = true
+		return &earlier
+	case side.Unknown:
+		return nil
 	}
-	earlier := unknownSide()
-	if side != nil {
-		earlier = *side
-	}
-	earlier.Earlier = true
-	return &earlier
+	return side
 }
 
 // noteShown records a revoked result that has become the other side.

@@ -93,7 +93,8 @@ func (n *simNode) checkDecision(h *item, a *Answer, asked time.Time) {
 	if a.Origin != nil { // a slow read within MaxLag may have brought an old side
 		lastCheck = testMaxLag + promisedBound
 	}
-	if h.isBusy && a.Origin != nil && !hasFailed && !n.distant.isCached {
+	hasOriginSide := a.Origin != nil && !a.Origin.Earlier
+	if h.isBusy && hasOriginSide && !hasFailed && !n.distant.isCached {
 		n.checkOriginSide(h, a.Origin, asked.Add(-lastCheck-promisedBound))
 	}
 	isOverdue := asked.Sub(h.eventAt) > lastCheck+promisedBound

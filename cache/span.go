@@ -145,7 +145,7 @@ func (s *store) announcedAt(d *table.Draft, old *entry) instant {
 	case old.IsValid(): // the read may have overtaken the event
 		return s.now()
 	}
-	if c := s.claims.get(d.Key); c != nil {
+	if c := s.claims.get(d.Key); c != nil && c.Last() != 0 {
 		return c.Last()
 	}
 	if s.settlesAfter(s.claims.forgotten) < s.now() { // each recent event has a claim
