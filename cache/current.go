@@ -102,6 +102,12 @@ func (s *store) mayLackEvent(key string) bool {
 	return s.hasUnshownEvent(e)
 }
 
+// checkFence is mayLackEvent for an entry that has arrived during a miss, as from a list that began
+// before the event. Callers hold the tenant's mutex.
+func (m *miss) checkFence(s *store) {
+	m.options.Fenced = m.options.Fenced && !s.hasUnshownEvent(s.table.Get(m.key))
+}
+
 // hasUnshownEvent is mayLackEvent for callers who hold the tenant's mutex.
 func (s *store) hasUnshownEvent(e *entry) bool {
 	return e.AwaitsRecheck() && (s.ignoresEvent(e) || s.wasReadTooEarly(e))

@@ -268,3 +268,21 @@ func TestCurrentAfterAnEvictedDeletion(t *testing.T) {
 		f.wantWith(f.cost, "k", current(true), "*cache.UnavailableError")
 	})
 }
+
+// The list began before a restore, and its higher version replaces the event's value.
+func TestFenceCoversNoEntryThatOverrulesAnEventLater(t *testing.T) {
+	inBubble(t, nil, func(f *fixture) {
+		f.cost.IsInput = true // so the event's value is no current answer
+		f.origin.put("cost", "a", doc("10", 7))
+		f.origin.delay(100 * time.Millisecond)
+		go func() { _ = f.tenant.readList(f.Context(), f.cost) }()
+		f.prove(10 * time.Millisecond)
+		f.origin.put("cost", "a", doc("20", 3))
+		f.set("a", "20", 3)
+		f.prove(time.Millisecond)
+		if a, err := f.read(f.cost, "a", current(true)); err == nil && string(a.Value) != "20" {
+			f.Errorf("got %+v", a)
+		}
+		f.prove(time.Minute)
+	})
+}

@@ -108,6 +108,7 @@ func (m *miss) lastResort(why trouble) (a standIn, ok bool) {
 	if s == nil {
 		return a, false
 	}
+	m.checkFence(s)
 	a.Answer, ok = s.readUncounted(m.key, &m.options)
 	if ok {
 		return a, true

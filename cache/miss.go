@@ -193,6 +193,7 @@ func (m *miss) remember() (a Answer, ok bool) {
 	if s == nil {
 		return a, false
 	}
+	m.checkFence(s)
 	if !m.waited {
 		ok = s.read(m.key, &m.options, &a)
 	} else if a, ok = s.readUncounted(m.key, &m.options); ok {
