@@ -26,7 +26,7 @@ func (s *store) widens(before, after Side) bool {
 	return s.kind.IsInput && s.tenant.cache.cfg.Widens(s.kind.Name, before, after)
 }
 
-// grantState is what a claim knows of its latest grant, until the origin has shown it.
+// grantState describes the latest grant of a claim, until the origin has shown it.
 type grantState struct {
 	at      instant // the arrival of the event; 0 without a grant
 	version uint64  // of the event, or 0

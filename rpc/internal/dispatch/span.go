@@ -10,7 +10,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/peers"
 )
 
-// This file makes the span of one input reach that of another (C15).
+// This file reads an input again, so that its span overlaps with the others (C15).
 
 // Now returns the time on the clock of spans.
 func (d *Dispatcher) Now() time.Duration { return d.node.Now() }
