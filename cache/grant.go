@@ -75,8 +75,8 @@ func (ev *event) before() Side {
 	return sideOf(e)
 }
 
-// otherSide returns the second value that a yes needs, or nil if there is none, or if only the
-// origin can tell it. The entry may be nil.
+// otherSide returns the second value that a yes needs. It returns nil without a dispute, and if
+// the caller must read the origin. The entry may be nil.
 func (s *store) otherSide(e *entry) *Side {
 	if !e.InDispute() {
 		return nil
@@ -95,9 +95,8 @@ func (s *store) otherSide(e *entry) *Side {
 	return side
 }
 
-// noteShown records a revoked result that has become the other side.
+// noteShown records a revoked result that keepSide has just made the other side.
 func (g *grantState) noteShown(r *result) {
-	g.shownIn = 0
 	if g.at != 0 && r.start > g.at && r.version >= g.version {
 		g.shownIn, g.shownVersion = r.generation, r.version
 	}

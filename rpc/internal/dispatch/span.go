@@ -63,8 +63,8 @@ func (d *Dispatcher) Extend(ctx context.Context, first *Input, target cache.Span
 	if first.Source == cache.SourceOrigin {
 		res.Source = cache.SourceOrigin
 	}
-	isSame := isSame(sideOf(&res.Answer), sideOf(&first.Answer)) && res.Version == first.Version
-	if isSame && first.Origin == nil && first.Settles <= res.Settles {
+	hasHeld := isSame(sideOf(&res.Answer), sideOf(&first.Answer)) && res.Version == first.Version
+	if hasHeld && first.Origin == nil && first.Settles <= res.Settles {
 		res.Since, res.Settles, res.Earlier = first.Since, first.Settles, first.Earlier
 	}
 	res.Read, res.Proven = max(res.Read, shown.Read), max(res.Proven, shown.Proven)

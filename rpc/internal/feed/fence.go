@@ -41,7 +41,7 @@ func (f *Feed) CatchUp(ctx context.Context, res *dispatch.Result) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, fencePatience)
 	defer cancel()
-	for wakeup.Sleep(ctx, time.Until(settles)) == nil && ctx.Err() == nil {
+	for wakeup.Sleep(ctx, time.Until(settles)) == nil {
 		ended := f.askFence(settles)
 		if ended == nil {
 			return

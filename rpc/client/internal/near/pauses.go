@@ -18,7 +18,7 @@ const (
 // end with the current period, and the next decision tries again.
 //
 // A store without room may fail to keep any number of tenants. They then share a few pauses, so a
-// period has only so many reads in vain. Each period groups them differently. With room, a pause
+// period has a limit of useless reads. Each period groups them differently. With room, a pause
 // must not keep another tenant from loading. The zero value has no pauses.
 type Pauses struct {
 	slots [pauseSlots]atomic.Uint64 // the mark of the latest pause
