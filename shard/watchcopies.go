@@ -1,7 +1,6 @@
 package shard
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -100,13 +99,14 @@ func (s *watchSet) pollCopies(id uint64, w *watcher, afterProof bool) {
 		}
 	}
 	all, isLoaded := w.tenant.cache.Copies(kinds)
-	isYoung := func(c cache.Copy) bool { return c.Settles > w.inputs.passed }
-	if isLoaded && slices.ContainsFunc(all, isYoung) { // as after a load; one proof is worth the wait
-		w.copiesAt = cmp.Or(w.copiesAt, s.node.Now())
-		isLoaded = w.inputs.passed >= w.copiesAt
+	if w.copiesAt == 0 { // only once, or a busy tenant would never get any
+		for i := range all {
+			w.copiesAt = max(w.copiesAt, all[i].Settles)
+		}
 	}
-	if isLoaded {
+	if isLoaded && w.inputs.passed >= w.copiesAt {
 		w.requested = nil
+		isYoung := func(c cache.Copy) bool { return c.Settles > w.inputs.passed }
 		send(&Copies{Entries: slices.DeleteFunc(all, isYoung)})
 	}
 }
