@@ -38,6 +38,26 @@ func TestChangesBeforeConfirmations(t *testing.T) {
 	}
 }
 
+// A second change would abort a transaction of the Redis protocol that began after the event.
+func TestListReportsOnlyUnannouncedDeletions(t *testing.T) {
+	inBubble(t, nil, func(f *fixture) {
+		f.withoutLag()
+		f.origin.put("cost", "announced", doc("1", 1))
+		f.origin.put("cost", "silent", doc("1", 1))
+		f.load()
+		f.prove(10 * time.Second)
+		f.origin.delete("cost", "announced")
+		f.origin.delete("cost", "silent")
+		f.invalidate(f.cost, "announced", 0)
+		_, start, _, _ := f.tenant.Changes(Position{}, 1)
+		time.Sleep(time.Millisecond)
+		f.load()
+		if got := readChanges(f.tenant, start, 10); len(got) != 1 || got["silent"] != 1 {
+			t.Errorf("got the changes %v", got)
+		}
+	})
+}
+
 // A history that has forgotten changes does not reach back to them.
 func TestPositionBeforeForgottenChanges(t *testing.T) {
 	inBubble(t, nil, func(f *fixture) {
