@@ -40,13 +40,12 @@ func (a *answer) mayBeHidden(e history.Event) bool {
 }
 
 // mayHaveFollowed reports whether the answer is the unconfirmed value of an event that may have
-// reached the node after another one, or after a higher version than the other one has.
+// reached the node after another one, or after a higher version than the other one has. An event or
+// a read may have brought that version.
 func (a *answer) mayHaveFollowed(other history.Event) bool {
 	first := other.First
-	for _, e := range a.events {
-		if a.commit.Version != 0 && other.Versioned && e.Versioned && e.Commit > other.Commit {
-			first = min(first, e.First)
-		}
+	if next := other.Commit + 1; a.commit.Version != 0 && other.Versioned && next < len(a.commits) {
+		first = min(first, a.commits[next].Begun)
 	}
 	return a.State == history.Provisional && slices.ContainsFunc(a.events, func(e history.Event) bool {
 		return e.Commit == a.index && e.Sets && e.First <= a.Done && e.Returned >= first

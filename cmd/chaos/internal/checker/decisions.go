@@ -93,6 +93,17 @@ func (a *answer) mayBeOriginSide() bool {
 	return a.next.Late() && a.commit.Visible <= a.Done && a.Sent <= a.lastShown()+a.Bound
 }
 
+// mayAwaitGrant reports whether the origin has been failing since the event that replaced the
+// answer. A grant counts only when the origin agrees.
+func (a *answer) mayAwaitGrant() bool {
+	for at := a.announced; at < a.Sent; at += a.Bound {
+		if a.log.OriginWorked(at, at+a.Bound) {
+			return false
+		}
+	}
+	return a.announced < a.Sent
+}
+
 func (d *decision) says(reason string) bool { return slices.Contains(d.Reasons, reason) }
 
 // consistent reports whether verdict, reasons, and amounts agree with each other.
@@ -152,7 +163,7 @@ func (d *decision) checkInput(entry int32, explains func(history.Commit) bool) (
 			for r.State = d.read.State; r.State >= history.Fresh; r.State-- {
 				a := d.checker.newAnswer(&r, commits, events, i)
 				v := a.violation()
-				if v == nil || isRefusalInDispute && a.mayBeOriginSide() {
+				if v == nil || isRefusalInDispute && (a.mayBeOriginSide() || a.mayAwaitGrant()) {
 					newest = nil
 					return
 				}

@@ -14,6 +14,7 @@ type answer struct {
 	kind         history.Kind
 	commit, next history.Commit
 	index        int
+	commits      []history.Commit
 	events       []history.Event
 	// replaced and announced are r and a of the promise; Never while the commit is current.
 	replaced, announced history.Time
@@ -30,8 +31,8 @@ func (c *Checker) newAnswer(r *history.Read, commits []history.Commit, events []
 	index int) *answer {
 	a := &answer{
 		Read: r, Checker: c, kind: *c.log.KindOf(r), commit: commits[index], index: index,
-		events: events, replaced: history.Never, announced: history.Never, hidden: history.Never,
-		after: -1,
+		commits: commits, events: events, after: -1,
+		replaced: history.Never, announced: history.Never, hidden: history.Never,
 	}
 	if index+1 < len(commits) {
 		a.next = commits[index+1]

@@ -254,3 +254,16 @@ func TestRightThatBothStatesHave(t *testing.T) {
 		})
 	}
 }
+
+func TestGrantMayBeDeniedOnlyWhileTheOriginFails(t *testing.T) {
+	for fails, want := range map[bool]checker.Rule{true: "", false: checker.RuleKnownOld} {
+		found(t, []fact{planForbids}, func(c *company) {
+			if fails {
+				c.Begin(history.Fault{Origin: true})
+			}
+			c.announce(c.transact(planPermits)...)
+			time.Sleep(2 * bound)
+			c.verdict("a no", c.answer(history.Stale, nil, "not_in_plan"), want)
+		})
+	}
+}
