@@ -168,6 +168,9 @@ func (r *result) dispute(s *store, old *entry) {
 		d.State, d.Generation = table.Disputed, r.generation
 		// The node asks again, so readers need not, even if a lower event has ended the entry early.
 		d.Expires = max(d.Expires, r.start.Add(s.bound()))
+		if s.widensOtherSide(old, r) {
+			s.restartSpan(&d)
+		}
 		s.claims.keepSide(r.key, r.side())
 	case r.versioned && old.Versioned && r.version < old.Version: // another replica, or a restore
 		s.recheck(old, r.sent)

@@ -33,7 +33,7 @@ func (f *flight) landRevoked(s *store, r *result) {
 	if !e.HasTwoSides() || (r.start < c.grant.at && c.other != nil) { // it may lack a revocation
 		return
 	}
-	if other := s.otherSide(e); s.kind.HasSpans() && (other == nil || s.widens(*other, *r.side())) {
+	if s.widensOtherSide(e, r) {
 		d := e.Draft()
 		s.restartSpan(&d)
 		s.put(&d)

@@ -137,12 +137,10 @@ func (s *store) lastShown(e *entry) Side {
 	return unknownSide()
 }
 
-// announcedAt returns when the node learned that a draft's value is new, or 0 for a first read.
+// announcedAt returns when the node learned that a draft's value is committed, or 0 for a first
+// read.
 func (s *store) announcedAt(d *table.Draft, old *entry) instant {
-	switch {
-	case old.HasTwoSides():
-		return old.Verified
-	case old.IsValid(): // the read may have overtaken the event
+	if old.IsValid() { // the read may have overtaken the event, and a waiting one may be a replay
 		return s.now()
 	}
 	if c := s.claims.get(d.Key); c != nil && c.Last() != 0 {
@@ -167,6 +165,13 @@ func (s *store) restartSpan(d *table.Draft) {
 		d.Since = s.now()
 		d.Settles = max(d.Since, s.settlesAfter(d.Since))
 	}
+}
+
+// widensOtherSide reports whether a result that becomes the other side of an entry needs a new
+// span. The entry's own value may allow the same, and then passes for no grant when its turn comes.
+func (s *store) widensOtherSide(e *entry, r *result) bool {
+	other := s.otherSide(e)
+	return s.kind.HasSpans() && (other == nil || s.widens(*other, *r.side()))
 }
 
 // dateRemoval comes before a list removes an entry, whose item then shares the span of all

@@ -82,6 +82,11 @@ func spanMutations() []mutation {
 			inNodes("TestWholeCases"),
 		},
 		{
+			"span-dispute", "C15: the origin's side of a dispute begins a span if it widens",
+			[]edit{never("cache/result.go", "s.widensOtherSide(old, r)")},
+			inNodes("TestWholeCases"),
+		},
+		{
 			"span-removal", "C15: an item that a list removes begins a span",
 			[]edit{skip("cache/list.go", "s.dateRemoval(e)")},
 			unitTest{"cache", "TestItemThatAListRemovesGetsANewSpan"},

@@ -262,6 +262,9 @@ func (f *firm) changeAtRandom(random *rand.Rand, setup string) {
 		return
 	}
 	f.commit(items...)
+	if setup != "only keys" { // such a node may lack the earlier value, which the promise excludes
+		pause("0s", "150ms")
+	}
 	for _, item := range items {
 		if item = f.committed(item.name()); setup == "only keys" {
 			item.words = nil
