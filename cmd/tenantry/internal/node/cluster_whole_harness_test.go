@@ -94,6 +94,7 @@ type firm struct {
 
 	library     *client.Client
 	unversioned bool
+	wantsLocal  bool // the case looks at [firmAnswer.isLocal]
 
 	mu     sync.Mutex
 	states []firmState
@@ -249,9 +250,12 @@ var firmWays = map[string]func(f *firm, user, operation string) firmAnswer{
 		return a
 	},
 	"with a hot cache": func(f *firm, user, operation string) (a firmAnswer) {
-		forwards := f.forwardsDuring(func() {
-			a = answerOf(f.send(f.tenant, "/api/authorize/"+operation+"?userId="+user, ""))
-		})
+		ask := func() { a = answerOf(f.send(f.tenant, "/api/authorize/"+operation+"?userId="+user, "")) }
+		if !f.wantsLocal { // to gather the metrics takes far longer than to ask
+			ask()
+			return a
+		}
+		forwards := f.forwardsDuring(ask)
 		a.isLocal = forwards == 0
 		return a
 	},

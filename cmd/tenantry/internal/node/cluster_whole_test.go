@@ -147,6 +147,7 @@ func (f *firm) step(way, verb, rest string) (problem string) {
 // wantAnswer checks the rest of a line such as "ann read: yes, fresh, at once".
 func (f *firm) wantAnswer(way, user, rest string) (problem string) {
 	operation, wishes, _ := strings.Cut(rest, ": ")
+	f.wantsLocal = strings.Contains(wishes, "local")
 	a := f.ask(way, user, operation)
 	has := map[string]bool{
 		a.verdict: true, a.state: true, "local": a.isLocal, "at once": a.took < firmLatency,
