@@ -31,7 +31,7 @@ func balanceMutations() []mutation {
 		},
 		{
 			"balance-debit", "C4: each debit of an unused balance counts without a read",
-			[]edit{never("cache/event.go", "!ev.old.WasAsked()")},
+			[]edit{{"cache/event.go", "!ev.old.WasAsked()", "(OLD && (!BROKEN || ev.old == nil))"}},
 			unitTest{"cache", "TestDebitOfAnUnusedBalanceCountsAtOnce"},
 		},
 		{

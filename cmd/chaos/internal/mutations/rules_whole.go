@@ -117,6 +117,11 @@ func spanMutations() []mutation {
 			inNodes("TestNewLibraryGetsNoHalfOfACommit"),
 		},
 		{
+			"span-inputs-wait", "C15: those inputs wait until all of them have settled",
+			[]edit{always("shard/watchcopies.go", "w.inputs.passed >= w.copiesAt")},
+			unitTest{"shard", "TestCopiesOfAColdTenantAreComplete"},
+		},
+		{
 			"span-hot-reader", "C15: a decision uses the copies of one moment",
 			[]edit{always("rpc/internal/hot/reader.go", "r.Tenant.newInputs.Load() == r.newInputs")},
 			unitTest{"rpc/internal/hot", "TestReaderNoticesANewCopy"},

@@ -191,18 +191,24 @@ func (f *firm) keepDebiting(user string) {
 	}()
 }
 
-// A library that starts gets all inputs of a small tenant at once.
+// A library that starts gets all inputs of a small tenant at once. They wait for one commit, and
+// another one comes meanwhile.
 func TestNewLibraryGetsNoHalfOfACommit(t *testing.T) {
 	inFirm(t, crmLive, func(f *firm) {
 		f.play("at the owner", `
+			commit role viewer: read hire
+			publish role viewer
+			wait 300ms`)
+		for line := range strings.Lines(`bob read: yes
+			wait 1500ms
 			commit role editor: read write delete; user ann: active viewer
 			publish role editor
-			wait 300ms`)
-		for _, line := range []string{"read: yes", "delete: no"} {
-			if problem := f.wantAnswer("with a near cache", "ann", line); problem != "" {
-				f.Errorf("%s: %s", line, problem)
+			wait 1700ms
+			ann delete: no`) {
+			verb, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
+			if problem := f.step("with a near cache", verb, rest); problem != "" {
+				f.Errorf("%s %s: %s", verb, rest, problem)
 			}
-			time.Sleep(800 * time.Millisecond) // the feed passes a proof
 		}
 	})
 }
