@@ -364,7 +364,7 @@ func (l *listLoad) removeMissing(start instant) {
 		}
 		s.dateRemoval(e)
 		s.table.Delete(e)
-		if e.HasItem() && e.IsValid() { // the watches have heard of the others
+		if e.HasItem() && e.IsValid() { // for an invalid one, the watches have had the event
 			s.noteChange(key)
 		}
 	}
