@@ -321,8 +321,10 @@ export class TenantCopies implements Keeper, Resident {
   #addExtra(extra: Extra): void {
     const { kind, key } = extra;
     if (!this.hasRoom || this.#valid(kind, key, performance.now())) return;
-    const keys = this.#take(kind, key) ?? [key];
-    this.#keep(kind, keys, extra.toOffer(), false);
+    const offer = extra.toOffer();
+    const vacancy = this.#vacancies?.get(`${kind}/${key}`);
+    if (vacancy && !admits(vacancy, offer)) return;
+    this.#keep(kind, this.#take(kind, key) ?? [key], offer, false);
   }
 
   /** The first key has the node's spelling. The others come from callers. */

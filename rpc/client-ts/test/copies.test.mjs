@@ -307,6 +307,8 @@ for (const [name, events, want] of [
   ["the seen value comes later", "drop, answer 3, value 2, value 3", "3"],
   ["a slow answer is older", "drop, answer 3, answer 2, value 2", undefined],
   ["the answer has no digest", "drop, answer 0, value 2", undefined],
+  ["the inputs have the seen value", "drop, answer 2, input 2", "2"],
+  ["the inputs have another", "drop, answer 3, input 2", undefined],
 ]) {
   test(`which value fills a vacancy: ${name}`, () => {
     const copies = nearCache(2 ** 20).open("t");
@@ -314,6 +316,7 @@ for (const [name, events, want] of [
     for (const [what, value] of events.split(", ").map((event) => event.split(" "))) {
       const next = value && { ...offer(Number(value)), digest: BigInt(value) };
       if (what === "answer") copies.put("role", "r", "r", { ...next, keepMs: 0 });
+      else if (what === "input") copies.add([{ kind: "role", key: "r", toOffer: () => next }]);
       else copies.drop("role", "r", next);
     }
     assert.equal(copies.read("role", "r")?.json, want);

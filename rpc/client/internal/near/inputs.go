@@ -52,7 +52,8 @@ func (s *Shelf) AddInputs(m *tenantryv1.SessionInputs, asker *Key) {
 	s.store.makeRoom(nil) // the sizes were estimates
 }
 
-// addMissing adds each copy whose entry is not in the table. The caller holds mu.
+// addMissing adds each copy whose entry is not in the table, unless callers have seen another
+// value. The caller holds mu.
 func (t *tenant) addMissing(copies []record) {
 	if t.table.headBytes > maxHeadBytes {
 		return
@@ -63,7 +64,8 @@ func (t *tenant) addMissing(copies []record) {
 	}
 	t.table.reserve(len(copies), headBytes)
 	for _, c := range copies {
-		if t.table.index(c.entry()) < 0 {
+		e := c.entry()
+		if t.table.index(e) < 0 && t.shelf.vacancies[place{t, e}].admits(c.digest) {
 			t.add(c, 0)
 		}
 	}
