@@ -168,7 +168,7 @@ func (s *store) restartSpan(d *table.Draft) {
 }
 
 // widensOtherSide reports whether a result that becomes the other side of an entry needs a new
-// span. The entry's own value may allow the same, and then passes for no grant when its turn comes.
+// span. The next value is compared with that side, so it would not count as a grant.
 func (s *store) widensOtherSide(e *entry, r *result) bool {
 	other := s.otherSide(e)
 	return s.kind.HasSpans() && (other == nil || s.widens(*other, *r.side()))

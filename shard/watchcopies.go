@@ -89,7 +89,7 @@ func (s *watchSet) pollCopies(id uint64, w *watcher, afterProof bool) {
 			send(&Copies{Entries: renewed, Renewed: true})
 		}
 	}
-	if w.requested == nil {
+	if w.requested == nil || w.inputs.passed < w.copiesAt {
 		return
 	}
 	var kinds []*cache.Kind

@@ -10,7 +10,8 @@ import (
 // spanWritten is the time at which a node writes a PeerSpan, on the clock of that message (C12).
 const spanWritten = time.Minute
 
-// SpanToProto returns the span of an answer, or nil if it has none. Now is [cache.Cache.Now].
+// SpanToProto returns the span of an answer, or nil if it has none. The caller takes now from
+// [cache.Cache.Now].
 func SpanToProto(a *cache.Answer, now time.Duration) *tenantryv1.PeerSpan {
 	if a.Span == (cache.Span{}) {
 		return nil

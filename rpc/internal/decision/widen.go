@@ -12,8 +12,8 @@ type Item struct {
 }
 
 // Widens reports whether a new state of an input may allow a request that the earlier one does not,
-// whatever the other inputs are. It has false positives, but no false negatives. An unknown or
-// unusable state allows nothing.
+// whatever the other inputs are. It never misses a grant, but may report one that does not exist.
+// An unknown or unusable state allows nothing.
 func (s *Settings) Widens(kind string, before, after Item) bool {
 	switch kind {
 	case KindUserStatus:

@@ -71,7 +71,10 @@ func (f *firm) warmUp(way string) {
 func (f *firm) play(way, script string) {
 	f.unversioned = strings.Contains(script, "without versions\n")
 	f.commit(parseFacts(firmAtFirst)...)
-	isWarm := false
+	f.playLines(way, script, false)
+}
+
+func (f *firm) playLines(way, script string, isWarm bool) {
 	for line := range strings.Lines(script) {
 		line, _, _ = strings.Cut(line, "#")
 		verb, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -199,17 +202,13 @@ func TestNewLibraryGetsNoHalfOfACommit(t *testing.T) {
 			commit role viewer: read hire
 			publish role viewer
 			wait 300ms`)
-		for line := range strings.Lines(`bob read: yes
+		f.playLines("with a near cache", `
+			bob read: yes
 			wait 1500ms
 			commit role editor: read write delete; user ann: active viewer
 			publish role editor
 			wait 1700ms
-			ann delete: no`) {
-			verb, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
-			if problem := f.step("with a near cache", verb, rest); problem != "" {
-				f.Errorf("%s %s: %s", verb, rest, problem)
-			}
-		}
+			ann delete: no`, true)
 	})
 }
 
