@@ -16,8 +16,12 @@ func (c *cluster) invalidate(kind, key string) {
 	time.Sleep(time.Millisecond)
 }
 
-// prove lets the node send the values that wait for a proof. Each event of the test's bus has one.
-func (c *cluster) prove() { c.invalidate("config", "unread") }
+// prove lets the node send the values that wait for a proof. One follows each event of the test's
+// bus, but a proof wakes no watch. So a second event does.
+func (c *cluster) prove() {
+	c.invalidate("config", "unread")
+	c.invalidate("config", "unread")
+}
 
 // originDelay is the time from the drop of a changed row to its value.
 const originDelay = 100 * time.Millisecond
