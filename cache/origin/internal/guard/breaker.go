@@ -17,8 +17,8 @@ const (
 	// routeDelay is the time between two probes of a route whose breaker is open. It limits how
 	// long a recovery goes unnoticed.
 	routeDelay = time.Second
-	// routeMemory is how long a failure is remembered.
-	routeMemory = 10 * time.Second
+	// failureMemory is how long a failure is remembered.
+	failureMemory = 10 * time.Second
 	// maxRoutes limits the routes with recent failures, which take about 1 KB each. Beyond it, the
 	// route whose last failure is the oldest is forgotten.
 	maxRoutes = 4096
@@ -229,7 +229,7 @@ func (b *breakers) recordSuccess(p permit) {
 func (b *breakers) forget(now time.Time) {
 	for e := b.recent.Back(); e != nil; e = b.recent.Back() {
 		rb := e.Value.(*routeBreaker)
-		isRecent := now.Sub(rb.lastFailure) <= routeMemory || now.Before(rb.pausedUntil)
+		isRecent := now.Sub(rb.lastFailure) <= failureMemory || now.Before(rb.pausedUntil)
 		if isRecent && b.recent.Len() <= maxRoutes {
 			return
 		}
@@ -290,9 +290,15 @@ func (h *hostBreaker) delay(tenant string) time.Duration {
 // allowsTrial reports whether the tenant may read while the breaker is open. A few reads of tenants
 // without trouble are admitted, because perhaps only the paths of other tenants fail.
 func (h *hostBreaker) allowsTrial(tenant string) bool {
+	if h.trials >= maxTrials {
+		return false
+	}
+	// On a quiet node, the outage may have ended long ago, and one request needs several reads.
+	if time.Since(h.last.At) > failureMemory {
+		return true
+	}
 	_, fails := h.failingTenants[tenant]
-	return !fails && !h.unreachable && h.trials < maxTrials &&
-		len(h.failingTenants) < maxFailingTenants
+	return !fails && !h.unreachable && len(h.failingTenants) < maxFailingTenants
 }
 
 // begin reports whether the read that starts now is a trial.

@@ -130,7 +130,7 @@ func TestRouteProbes(t *testing.T) {
 		if b.delay(rt) != 0 {
 			t.Error("failures before the probe still count")
 		}
-		time.Sleep(routeMemory + time.Second)
+		time.Sleep(failureMemory + time.Second)
 		if b.delay(rt); len(b.routes) != 0 || b.recent.Len() != 0 {
 			t.Errorf("%d routes are remembered", len(b.routes))
 		}
@@ -167,7 +167,7 @@ func TestRoutesAreBounded(t *testing.T) {
 		if len(b.routes) != maxRoutes || b.recent.Len() != maxRoutes {
 			t.Errorf("%d routes, want %d", len(b.routes), maxRoutes)
 		}
-		time.Sleep(routeMemory + time.Second)
+		time.Sleep(failureMemory + time.Second)
 		if b.delay(Route{}); len(b.routes) != 0 {
 			t.Errorf("%d routes are remembered", len(b.routes))
 		}
@@ -252,6 +252,28 @@ func TestHostBreakerAdmitsTrials(t *testing.T) {
 			t.Errorf("a response did not close the breaker: %+v", b.host)
 		}
 	})
+}
+
+// The first decision after an outage reads its inputs side by side.
+func TestOldOutageAdmitsTrials(t *testing.T) {
+	for quiet, want := range map[time.Duration]int{failureMemory: 1, time.Minute: 1 + maxTrials} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBreakers()
+			for range hostFailures {
+				b.record(Route{Tenant: "a"}, noConnection, errRefusedFault)
+			}
+			time.Sleep(quiet)
+			admitted := 0
+			for kind := range 100 {
+				if _, d := b.begin(Route{Tenant: "a", Kind: 1 + kind}); d == 0 {
+					admitted++
+				}
+			}
+			if admitted != want {
+				t.Errorf("%v after the last failure: %d reads at once, want %d", quiet, admitted, want)
+			}
+		})
+	}
 }
 
 func TestSuccessfulTrialClosesHostBreaker(t *testing.T) {
