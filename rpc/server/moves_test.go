@@ -190,6 +190,7 @@ func TestMovesInHTTP2(t *testing.T) {
 				defer stop()
 				stream := get(t, client, "/stream")
 				defer stream.Body.Close()
+				synctest.Wait() // net/http pools a new connection only after it has handed it out
 				asked := 0
 				for range 59 {
 					req, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://x/",
