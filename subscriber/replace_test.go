@@ -45,14 +45,14 @@ func TestReplaceSubscribesToNewTopics(t *testing.T) {
 			}
 		}
 		s.Replace(namedKinds{topics: []string{"users", "sites", "teams"}}, applied)
-		if diff := cmp.Diff([]string{"doubt kinds", "doubt kinds", "applied"}, r.take()); diff != "" {
-			t.Error(diff)
-		}
 		time.Sleep(time.Second)
 		if a, b := r.count("confirmed a"), r.count("confirmed b"); a != 1 || b != 1 {
-			t.Errorf("%d and %d confirmations, want one of each tenant", a, b)
+			t.Fatalf("%d and %d confirmations, want one of each tenant", a, b)
 		}
-		r.take()
+		first := r.take()[:3]
+		if diff := cmp.Diff([]string{"doubt kinds", "doubt kinds", "applied"}, first); diff != "" {
+			t.Error(diff)
+		}
 		want := []string{"crm:a:sites", "crm:a:teams", "crm:a:users"}
 		if diff := cmp.Diff(want, s.Channels("a")); diff != "" {
 			t.Error(diff)
