@@ -45,6 +45,9 @@ func TestReplaceSubscribesToNewTopics(t *testing.T) {
 			}
 		}
 		s.Replace(namedKinds{topics: []string{"users", "sites", "teams"}}, applied)
+		if r.count("applied") != 1 {
+			t.Error("Replace has returned before it applied the kinds")
+		}
 		time.Sleep(time.Second)
 		if a, b := r.count("confirmed a"), r.count("confirmed b"); a != 1 || b != 1 {
 			t.Fatalf("%d and %d confirmations, want one of each tenant", a, b)
