@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -54,15 +55,20 @@ func TestEventGrantsNothing(t *testing.T) {
 		before func(f *fixture)
 		want   int
 	}{
-		"after a read":        {func(*fixture) {}, 10},
-		"after a revocation":  {func(f *fixture) { f.set("a", "5", 8) }, 5},
-		"after a grant":       {func(f *fixture) { f.set("a", "15", 8) }, 10},
-		"after both":          {func(f *fixture) { f.set("a", "15", 8); f.set("a", "5", 9) }, 5},
-		"after a doubt":       {func(f *fixture) { f.tenant.Doubt() }, 0},
-		"after an eviction":   {func(f *fixture) { f.evictAll() }, 0},
-		"after a key alone":   {func(f *fixture) { f.invalidate(f.cost, "a", 8) }, 0},
-		"with max_lag 0":      {func(f *fixture) { f.withoutLag() }, 10},
-		"after the TTL's end": {func(f *fixture) { f.origin.fail(errOutage); f.prove(2 * time.Hour) }, 0},
+		"after a read":       {func(*fixture) {}, 10},
+		"after a revocation": {func(f *fixture) { f.set("a", "5", 8) }, 5},
+		"after a grant":      {func(f *fixture) { f.set("a", "15", 8) }, 10},
+		"after both":         {func(f *fixture) { f.set("a", "15", 8); f.set("a", "5", 9) }, 5},
+		"after a doubt":      {func(f *fixture) { f.tenant.Doubt() }, 0},
+		"after an eviction":  {func(f *fixture) { f.evictAll() }, 0},
+		"after a key alone":  {func(f *fixture) { f.invalidate(f.cost, "a", 8) }, 0},
+		"with max_lag 0":     {func(f *fixture) { f.withoutLag() }, 10},
+		"after the TTL's end": {func(f *fixture) {
+			f.origin.fail(errOutage)
+			f.prove(2 * time.Hour)
+			_, _ = f.read(f.user, "ada", ReadOptions{}) // the first use after a pause starts a list
+			synctest.Wait()
+		}, 0},
 	} {
 		for _, version := range []uint64{0, 10} {
 			t.Run(name+", version "+strconv.FormatUint(version, 10), func(t *testing.T) {

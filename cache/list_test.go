@@ -362,7 +362,7 @@ func TestUnchangedListExtendsTheTTL(t *testing.T) {
 		f.origin.put("cost", "a", doc("1", 1))
 		for range 4 {
 			f.load()
-			f.prove(45 * time.Minute)
+			f.prove(35 * time.Minute) // over half of the longest TTL, and no refresh is due yet
 			f.want(f.cost, "a", "1 fresh memory")
 		}
 		f.wantLists("full", "etag", "etag", "etag")
