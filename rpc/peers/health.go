@@ -122,11 +122,12 @@ func (h *health) untilLate() time.Duration {
 
 func (h *health) isLate() bool { return h.untilLate() <= 0 }
 
-// isPrompt reports whether the node has owed no answer for long.
+// isPrompt reports whether the node has owed no answer for long. A late answer ends its silence,
+// but its other calls will be as late.
 func (h *health) isPrompt() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.silence() < maxHedge
+	return h.owed == 0 || h.silence() < maxHedge && h.cachedLatency.latest < minPatience
 }
 
 // expectAnswer returns the context for a call that a working node answers at once. It ends after
@@ -411,9 +412,10 @@ func downOr(ctx context.Context, err error) error {
 }
 
 // latency estimates a duration and its variation, as RFC 6298 does for TCP.
-type latency struct{ mean, deviation time.Duration }
+type latency struct{ mean, deviation, latest time.Duration }
 
 func (l *latency) add(took time.Duration) {
+	l.latest = took
 	if l.mean == 0 {
 		l.mean, l.deviation = took, took/2
 		return

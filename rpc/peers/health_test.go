@@ -2,6 +2,7 @@ package peers
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -121,38 +122,50 @@ func slowValue(took time.Duration) answerFunc {
 
 // All owners become slow at once, as in a peak. They answer each read, and get hardly more of them.
 func TestSlowOwnersGetNoMoreReads(t *testing.T) {
+	// One owner answers just before the reads of the other check whether to leave it.
+	if err := readFromSlowOwners(t, minPatience+maxHedge, time.Millisecond); err != nil {
+		t.Error(err)
+	}
 	rapid.Check(t, func(rt *rapid.T) {
 		took := time.Duration(rapid.IntRange(1, 590).Draw(rt, "milliseconds")) * time.Millisecond
 		pause := time.Duration(rapid.IntRange(1, 20).Draw(rt, "pause")) * time.Millisecond
-		const sent = 200
-		var lost atomic.Int64
-		var received int
-		inBubble(t, 2, func(t *testing.T, c *cluster) {
-			c.warmUp()
-			for _, node := range c.nodes {
-				node.takeCalls()
-				node.Work(took)
-			}
-			var reads sync.WaitGroup
-			for i := range sent {
-				owners := []shard.Peer{c.owners[i%2], c.owners[1-i%2]}
-				reads.Go(func() {
-					if _, err := c.Get(t.Context(), owners, newRead()); err != nil {
-						lost.Add(1)
-					}
-				})
-				time.Sleep(pause)
-			}
-			reads.Wait()
-			time.Sleep(callTimeout)
-			for _, call := range append(c.nodes[0].takeCalls(), c.nodes[1].takeCalls()...) {
-				received += len(call.GetReads())
-			}
-		})
-		if lost.Load() > 0 || received > sent*5/4 {
-			rt.Errorf("of %d reads, %d were lost, and the owners got %d", sent, lost.Load(), received)
+		if err := readFromSlowOwners(t, took, pause); err != nil {
+			rt.Error(err)
 		}
 	})
+}
+
+func readFromSlowOwners(t *testing.T, took, pause time.Duration) error {
+	t.Helper()
+	const sent = 200
+	var lost atomic.Int64
+	var received int
+	inBubble(t, 2, func(t *testing.T, c *cluster) {
+		c.warmUp()
+		for _, node := range c.nodes {
+			node.takeCalls()
+			node.Work(took)
+		}
+		var reads sync.WaitGroup
+		for i := range sent {
+			owners := []shard.Peer{c.owners[i%2], c.owners[1-i%2]}
+			reads.Go(func() {
+				if _, err := c.Get(t.Context(), owners, newRead()); err != nil {
+					lost.Add(1)
+				}
+			})
+			time.Sleep(pause)
+		}
+		reads.Wait()
+		time.Sleep(callTimeout)
+		for _, call := range append(c.nodes[0].takeCalls(), c.nodes[1].takeCalls()...) {
+			received += len(call.GetReads())
+		}
+	})
+	if lost.Load() > 0 || received > sent*5/4 {
+		return fmt.Errorf("of %d reads, %d were lost, and the owners got %d", sent, lost.Load(), received)
+	}
+	return nil
 }
 
 func TestUnusedNodesThatAreDownGetNoPings(t *testing.T) {
