@@ -223,7 +223,8 @@ func TestReplicaThatStandsStillNeverWins(t *testing.T) {
 			for _, step := range steps {
 				n, other := nodes[step%2], nodes[1-step%2]
 				[]func(){
-					func() { n.pass(time.Second) }, func() { n.pass(20 * time.Second) }, n.load,
+					func() { n.pass(time.Second) }, func() { n.pass(20 * time.Second) },
+					func() { n.tenant.readList(n.Context(), n.cost) }, // it may meet an open breaker
 					n.tenant.Doubt, func() { n.takeOver(other) }, func() { e.send(n) },
 					func() { n.origin.fail(errDown); n.pass(15 * time.Second); n.origin.fail(nil) },
 					func() { n.read(n.cost, "k", ReadOptions{HasMaxAge: true}) },

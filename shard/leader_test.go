@@ -20,6 +20,14 @@ func runOwners(t *testing.T, test func(c *testCluster, tenant string, leader, ot
 	})
 }
 
+// reconnectOwners lets the leader notice first. Before that, it would offer its old lists, and the
+// other owner might have to read new ones itself.
+func (c *testCluster) reconnectOwners(leader, other *clusterNode) {
+	leader.bus.reconnect()
+	c.wait(time.Microsecond)
+	other.bus.reconnect()
+}
+
 func (n *clusterNode) wantLists(want map[string]int) {
 	n.Helper()
 	if got := n.origin.countLists(); !maps.Equal(got, want) || n.origin.countItems() > 0 {
@@ -47,8 +55,7 @@ func TestLeaderReadsForBothOwners(t *testing.T) {
 		}
 		check(map[string]int{"cost": 1, "role": 1}) // the refresh
 
-		leader.bus.reconnect()
-		other.bus.reconnect()
+		c.reconnectOwners(leader, other)
 		c.wait(time.Minute)
 		leader.wantLists(map[string]int{"cost": 2}) // nobody reads roles
 		other.wantLists(nil)
@@ -70,8 +77,7 @@ func TestLeaderReadsAListThatIsWantedDuringARecovery(t *testing.T) {
 		leader.origin.delay = 800 * time.Millisecond
 		leader.origin.mu.Unlock()
 
-		leader.bus.reconnect()
-		other.bus.reconnect()
+		c.reconnectOwners(leader, other)
 		c.wait(500 * time.Millisecond) // the other owner waits for the costs
 		if !other.node.DefersToLeader(tenant, "role", "a", cache.ReadOptions{}) {
 			t.Error("both owners would read the roles")
