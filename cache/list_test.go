@@ -49,6 +49,7 @@ func TestCompletenessIsVoided(t *testing.T) {
 				f.origin.put("cost", "a", doc("2.5", 1))
 				f.load()
 				f.origin.put("cost", "b", doc("1", 3))
+				f.origin.delay(time.Millisecond) // so no list that the read starts can overtake it
 				test.by(f)
 				f.want(f.cost, "b", test.want)
 			})
