@@ -124,7 +124,7 @@ func slowValue(took time.Duration) answerFunc {
 func TestSlowOwnersGetNoMoreReads(t *testing.T) {
 	// One owner answers just before the reads of the other check whether to leave it.
 	if err := readFromSlowOwners(t, minPatience+maxHedge, time.Millisecond); err != nil {
-		t.Error(err)
+		t.Fatal(err)
 	}
 	rapid.Check(t, func(rt *rapid.T) {
 		took := time.Duration(rapid.IntRange(1, 590).Draw(rt, "milliseconds")) * time.Millisecond
