@@ -224,7 +224,11 @@ func TestReplicaThatStandsStillNeverWins(t *testing.T) {
 				n, other := nodes[step%2], nodes[1-step%2]
 				[]func(){
 					func() { n.pass(time.Second) }, func() { n.pass(20 * time.Second) },
-					func() { n.tenant.readList(n.Context(), n.cost) }, // it may meet an open breaker
+					func() { // after an outage, the breaker may still be open
+						if err := n.tenant.readList(n.Context(), n.cost); err != nil && !hasReason(err, reasonOpen) {
+							r.Fatal(err)
+						}
+					},
 					n.tenant.Doubt, func() { n.takeOver(other) }, func() { e.send(n) },
 					func() { n.origin.fail(errDown); n.pass(15 * time.Second); n.origin.fail(nil) },
 					func() { n.read(n.cost, "k", ReadOptions{HasMaxAge: true}) },
