@@ -61,8 +61,8 @@ func TestRefreshesLeaveTogether(t *testing.T) {
 func TestOnlyUrgentImportsAskForAProof(t *testing.T) {
 	var asked, awaited atomic.Int32
 	cfg := Config{
-		FenceCommits: func(context.Context) error { asked.Add(1); return nil },
-		AwaitCommits: func(context.Context) error {
+		FenceCommits: func(context.Context, time.Time) error { asked.Add(1); return nil },
+		AwaitCommits: func(context.Context, time.Time) error {
 			awaited.Add(1)
 			time.Sleep(500 * time.Millisecond)
 			return nil
@@ -94,8 +94,8 @@ func TestOnlyUrgentImportsAskForAProof(t *testing.T) {
 func TestMissOfAQueryWaitsForNoOtherOwner(t *testing.T) {
 	var exporting atomic.Bool
 	cfg := Config{
-		FenceCommits: func(context.Context) error { return nil },
-		AwaitCommits: func(context.Context) error {
+		FenceCommits: func(context.Context, time.Time) error { return nil },
+		AwaitCommits: func(context.Context, time.Time) error {
 			exporting.Store(true)
 			time.Sleep(time.Second)
 			return nil

@@ -97,7 +97,7 @@ func (n *Node) awaitProof(ctx context.Context, t *tenant, k *cache.Kind,
 			return err
 		}
 	}
-	return n.commits.ensure(ctx, o.Current, n.fenceCommits) // the outbox shares and paces them
+	return n.fenceCommits(ctx, o.Current) // the outbox shares and paces them
 }
 
 // lastFence is the start of the newest fence with some outcome, usually of one that has passed.
@@ -110,20 +110,6 @@ func (l *lastFence) covers(t time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return !l.start.Before(t)
-}
-
-// ensure runs a fence, unless the last one covers a time.
-func (l *lastFence) ensure(ctx context.Context, t time.Time,
-	fence func(context.Context) error) error {
-	if l.covers(t) {
-		return nil
-	}
-	start := time.Now()
-	if err := fence(ctx); err != nil {
-		return err
-	}
-	l.note(start)
-	return nil
 }
 
 func (l *lastFence) note(start time.Time) {
@@ -145,8 +131,10 @@ type sharedFences struct {
 	last   lastFence
 	wanted chan struct{} // capacity 1
 
-	mu   sync.Mutex
-	next chan struct{} // closed at the end of the next fence; nil if nobody waits for it
+	mu           sync.Mutex
+	next         chan struct{} // closed at the end of the next fence; nil if nobody waits for it
+	present      chan struct{} // the same for the latest fence, which may have ended
+	presentSince time.Time     // zero after a failure
 }
 
 func newSharedFences(c *busConn, fence func(context.Context, int) error) *sharedFences {
@@ -157,7 +145,7 @@ func newSharedFences(c *busConn, fence func(context.Context, int) error) *shared
 func (f *sharedFences) await(ctx context.Context, t time.Time) error {
 	if !f.last.covers(t) && f.conn.canFence() {
 		select {
-		case <-f.request():
+		case <-f.request(t):
 		case <-ctx.Done():
 		}
 	}
@@ -167,9 +155,14 @@ func (f *sharedFences) await(ctx context.Context, t time.Time) error {
 	return nil
 }
 
-func (f *sharedFences) request() <-chan struct{} {
+// request returns the end of a fence that begins after a time. That may be the present one, because
+// the inputs of a decision share their time, but ask one after the other.
+func (f *sharedFences) request(t time.Time) <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if !f.presentSince.Before(t) {
+		return f.present
+	}
 	if f.next == nil {
 		f.next = make(chan struct{})
 		f.wanted <- struct{}{} // run has emptied it before it took the last channel
@@ -186,14 +179,17 @@ func (f *sharedFences) run(ctx context.Context) {
 			return
 		}
 		f.mu.Lock()
-		done := f.next
-		f.next = nil
+		done, start := f.next, time.Now()
+		f.next, f.present, f.presentSince = nil, done, start
 		f.mu.Unlock()
 
-		start := time.Now()
 		err := f.fence(ctx, f.conn.number)
 		if err == nil && f.conn.canFence() { // its own heartbeat may have found a replica
 			f.last.note(start)
+		} else {
+			f.mu.Lock()
+			f.presentSince = time.Time{}
+			f.mu.Unlock()
 		}
 		close(done)
 	}

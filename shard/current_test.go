@@ -3,10 +3,13 @@ package shard
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tenantry/tenantry/cache"
+	"github.com/tenantry/tenantry/cache/wakeup"
 	"github.com/tenantry/tenantry/subscriber"
 )
 
@@ -30,10 +33,10 @@ func TestCurrentReadTakesAnUnconfirmedEventOnlyInOrder(t *testing.T) {
 // In a pipeline, a read gets its turn after the reads before it.
 func TestLateReadsWaitForOneProof(t *testing.T) {
 	for _, delay := range []time.Duration{proofPatience / 2, 10 * proofPatience} {
-		fence := func(ctx context.Context) error {
-			select {
-			case <-time.After(delay):
-			case <-ctx.Done():
+		var proven time.Time
+		fence := func(ctx context.Context, t time.Time) error {
+			if began := time.Now(); proven.Before(t) && wakeup.Sleep(ctx, delay) == nil {
+				proven = began
 			}
 			return ctx.Err()
 		}
@@ -54,6 +57,34 @@ func TestLateReadsWaitForOneProof(t *testing.T) {
 			}
 		}, withRelayedRoles)
 	}
+}
+
+// The inputs of a decision share their arrival, and ask one after the other. A later request cannot
+// use their fence: it may follow an event that the fence has passed.
+func TestReadJoinsOnlyAFenceThatBeganAfterItsRequest(t *testing.T) {
+	const took = 100 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		conn := &busConn{bus: &fakeBus{status: subscriber.ConnStatus{Live: true}}}
+		fences := newSharedFences(conn, func(ctx context.Context, _ int) error {
+			return wakeup.Sleep(ctx, took)
+		})
+		go fences.run(t.Context())
+
+		first := time.Now()
+		var waiting sync.WaitGroup
+		ask := func(name string, arrival time.Time, want time.Duration) {
+			waiting.Go(func() {
+				if err := fences.await(t.Context(), arrival); err != nil || time.Since(first) != want {
+					t.Errorf("%s: got %v after %v, want %v", name, err, time.Since(first), want)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		ask("the first input", first, took)
+		ask("the second input", first, took)
+		ask("a later request", time.Now(), 2*took)
+		waiting.Wait()
+	})
 }
 
 // A replica answers a fence while an event that its master has acknowledged is still on its way.

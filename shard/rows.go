@@ -3,6 +3,7 @@ package shard
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/tenantry/tenantry/cache"
 	"github.com/tenantry/tenantry/subscriber"
@@ -114,7 +115,7 @@ func (h *handoff) fenceRelayed(ctx context.Context, kinds []*cache.Kind) []*cach
 		fence = h.awaitCommits
 	}
 	isRelayed := func(k *cache.Kind) bool { return k.Relayed }
-	if slices.ContainsFunc(kinds, isRelayed) && fence(ctx) != nil {
+	if slices.ContainsFunc(kinds, isRelayed) && fence(ctx, time.Now()) != nil {
 		return slices.DeleteFunc(kinds, isRelayed)
 	}
 	return kinds

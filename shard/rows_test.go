@@ -47,7 +47,7 @@ func TestRelayedKindNeedsProofOfCommits(t *testing.T) {
 
 // An event may announce what no table holds.
 func TestCurrentReadOfARelayedKindWaitsForItsEvents(t *testing.T) {
-	cfg := Config{FenceCommits: func(context.Context) error { return nil }}
+	cfg := Config{FenceCommits: func(context.Context, time.Time) error { return nil }}
 	testNode(t, cfg, func(f *fixture) {
 		f.readLists("t")
 		f.waitProven(10)
@@ -133,7 +133,7 @@ func (*exportedKinds) Page(*cache.Kind, []cache.ExportedEntry) error { return ni
 
 func TestExportFencesCommits(t *testing.T) {
 	var fence func() error
-	cfg := Config{FenceCommits: func(context.Context) error { return fence() }}
+	cfg := Config{FenceCommits: func(context.Context, time.Time) error { return fence() }}
 	testNode(t, cfg, func(f *fixture) {
 		f.readLists("t")
 		f.waitProven(2)

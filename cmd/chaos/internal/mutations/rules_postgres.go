@@ -64,7 +64,7 @@ func roundMutations() []mutation {
 		},
 		{
 			"earlier-proof", "C14: no earlier proof ends a fence",
-			[]edit{before(outboxPackage+"/fence.go", "select {\n\tcase <-end():",
+			[]edit{before(outboxPackage+"/fence.go", "select {\n\tcase <-end(t):",
 				"return nil")},
 			unitTest{outboxPackage, "TestRunAndFence"},
 		},

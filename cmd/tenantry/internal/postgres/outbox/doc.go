@@ -105,7 +105,8 @@
 // and the survey compares each footprint only if that hash is new.
 //
 // A caller that must see each earlier commit calls [Follower.Fence], which asks for the next proof
-// early. All such callers of a node share 25 proofs a second, after a burst of 50.
+// early, unless one has begun since its request. All such callers of a node share 25 proofs a
+// second, after a burst of 50.
 //
 // # Peeks
 //

@@ -13,18 +13,18 @@ import (
 
 var errNoProof = errors.New("the node has no proof of the database's changes")
 
-// Fence waits until the node has handled each commit and each time before the call. Calls share the
-// next proof, and [pace] bounds the proofs. It fails at once if the last attempt has failed, or the
-// present one is stuck.
-func (f *Follower) Fence(ctx context.Context) error {
-	return f.awaitProof(ctx, f.proofs.request, f.cfg.ProofTTL/3)
+// Fence waits until the node has handled each commit and each time before t, which has passed. Any
+// proof that begins after t will do, so calls share them, and [pace] bounds them. It fails at once
+// if the last attempt has failed, or the present one is stuck.
+func (f *Follower) Fence(ctx context.Context, t time.Time) error {
+	return f.awaitProof(ctx, t, f.proofs.request, f.cfg.ProofTTL/3)
 }
 
 // AwaitProof is like [Follower.Fence], but asks for a proof only if no other comes soon.
-func (f *Follower) AwaitProof(ctx context.Context) error {
-	reminder := time.AfterFunc(backgroundPatience, func() { f.proofs.request() })
+func (f *Follower) AwaitProof(ctx context.Context, t time.Time) error {
+	reminder := time.AfterFunc(backgroundPatience, func() { f.proofs.request(t) })
 	defer reminder.Stop()
-	return f.awaitProof(ctx, f.proofs.nextEnd, backgroundLimit)
+	return f.awaitProof(ctx, t, f.proofs.firstEndAfter, backgroundLimit)
 }
 
 // AwaitFirstAttempt waits until the node has tried a proof, at most for the TTL of one.
@@ -36,18 +36,20 @@ func (f *Follower) AwaitFirstAttempt(ctx context.Context) {
 	}
 }
 
-func (f *Follower) awaitProof(ctx context.Context, end func() <-chan struct{},
-	patience time.Duration) error {
-	start := time.Now()
+func (f *Follower) awaitProof(ctx context.Context, t time.Time,
+	end func(time.Time) <-chan struct{}, patience time.Duration) error {
+	if f.proofs.newest().After(t) {
+		return nil
+	}
 	if !f.proofs.isLikely() {
 		return errNoProof
 	}
 	select {
-	case <-end():
+	case <-end(t):
 	case <-time.After(patience):
 	case <-ctx.Done():
 	}
-	if f.proofs.newest().Before(start) {
+	if f.proofs.newest().Before(t) {
 		return errNoProof
 	}
 	return nil
@@ -56,8 +58,7 @@ func (f *Follower) awaitProof(ctx context.Context, end func() <-chan struct{},
 const (
 	// proofSpacing allows 25 proofs a second.
 	proofSpacing = 40 * time.Millisecond
-	// proofBurst covers the 25 requests of a page. Each may need two proofs, because its reads ask a
-	// moment apart.
+	// proofBurst covers the requests of a page.
 	proofBurst = 50
 	// busPatience limits each wait for the bus while a fence waits. The database knows the rounds too.
 	busPatience = 100 * time.Millisecond
@@ -118,23 +119,34 @@ func (p *proofs) isLikely() bool {
 	return !p.proven.IsZero() && p.err == nil && !isStuck
 }
 
-// request asks for an attempt, and returns a channel that is closed at its end.
-func (p *proofs) request() <-chan struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	select {
-	case <-p.next.wanted:
-	default:
-		close(p.next.wanted)
+// firstAfter returns the first attempt that is known to begin after a time. That may be the present
+// one, because the inputs of a decision share their time, but ask one after the other. The caller
+// holds mu.
+func (p *proofs) firstAfter(t time.Time) attempt {
+	if p.began.After(t) || p.proven.After(t) {
+		return p.present
 	}
-	return p.next.done
+	return p.next
 }
 
-// nextEnd returns a channel that is closed at the end of the next attempt.
-func (p *proofs) nextEnd() <-chan struct{} {
+// request asks for an attempt after a time, and returns a channel that is closed at its end.
+func (p *proofs) request(t time.Time) <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.next.done
+	a := p.firstAfter(t)
+	select {
+	case <-a.wanted:
+	default:
+		close(a.wanted)
+	}
+	return a.done
+}
+
+// firstEndAfter is request for a caller that asks for nothing.
+func (p *proofs) firstEndAfter(t time.Time) <-chan struct{} {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.firstAfter(t).done
 }
 
 // wanted returns channels that are closed once a fence waits for these attempts.

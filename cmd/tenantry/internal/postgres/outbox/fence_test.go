@@ -36,7 +36,7 @@ func flood(ctx context.Context, f *Follower, callers int, d time.Duration) int32
 	for range callers {
 		running.Go(func() {
 			for time.Now().Before(end) {
-				if f.Fence(ctx) != nil {
+				if f.Fence(ctx, time.Now()) != nil {
 					failed.Add(1)
 					time.Sleep(time.Millisecond) // sleep: a caller pauses after a failure
 				}
@@ -50,7 +50,7 @@ func flood(ctx context.Context, f *Follower, callers int, d time.Duration) int32
 func expectFence(t *testing.T, p *prover, want error, wait time.Duration) {
 	t.Helper()
 	start := time.Now()
-	if err := p.Fence(t.Context()); !errors.Is(err, want) || time.Since(start) != wait {
+	if err := p.Fence(t.Context(), time.Now()); !errors.Is(err, want) || time.Since(start) != wait {
 		t.Errorf("the fence returns %v after %v, want %v after %v", err, time.Since(start), want, wait)
 	}
 }
@@ -79,12 +79,39 @@ func TestPaceOfProofs(t *testing.T) {
 	}
 }
 
+// The inputs of a decision share their arrival, and ask one after the other. A later request cannot
+// use their proof: it may follow a commit that the proof has not seen.
+func TestFenceJoinsOnlyAProofThatBeganAfterItsRequest(t *testing.T) {
+	const took = 100 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacedProver(t, func(*prover) error { time.Sleep(took); return nil })
+		time.Sleep(time.Minute + 3*took) // just after a regular proof
+		first := time.Now()
+		arrival := first.Add(-time.Nanosecond)
+		var waiting sync.WaitGroup
+		ask := func(name string, arrival time.Time, want time.Duration) {
+			waiting.Go(func() {
+				if err := p.Fence(t.Context(), arrival); err != nil || time.Since(first) != want {
+					t.Errorf("%s: got %v after %v, want %v", name, err, time.Since(first), want)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		ask("the first input", arrival, took)
+		ask("the second input", arrival, took)
+		ask("a later request", time.Now(), 2*took)
+		time.Sleep(took)
+		ask("a role, after the user", arrival, time.Since(first))
+		waiting.Wait()
+	})
+}
+
 func TestAwaitProofCausesNone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacedProver(t, func(*prover) error { return nil })
 		start := time.Now()
 		time.Sleep(time.Millisecond)
-		if err := p.AwaitProof(t.Context()); err != nil || time.Since(start) != p.interval() {
+		if err := p.AwaitProof(t.Context(), time.Now()); err != nil || time.Since(start) != p.interval() {
 			t.Errorf("got %v after %v, want the next regular proof", err, time.Since(start))
 		}
 	})
@@ -101,7 +128,7 @@ func TestAwaitProofWithALongTTL(t *testing.T) {
 			p.proofs.end(nil)
 		}()
 		time.Sleep(time.Second)
-		if err := p.AwaitProof(t.Context()); err != nil || time.Since(start) != 2*time.Second {
+		if err := p.AwaitProof(t.Context(), time.Now()); err != nil || time.Since(start) != 2*time.Second {
 			t.Errorf("got %v after %v, want an early proof", err, time.Since(start))
 		}
 	})
@@ -121,7 +148,7 @@ func TestAwaitSlowProof(t *testing.T) {
 			start := time.Now()
 			time.AfterFunc(900*ms, func() { f.proofs.begin() })
 			time.AfterFunc(900*ms+c.takes, func() { f.proofs.end(nil) })
-			if err := f.AwaitProof(t.Context()); !errors.Is(err, c.err) || time.Since(start) != c.want {
+			if err := f.AwaitProof(t.Context(), time.Now()); !errors.Is(err, c.err) || time.Since(start) != c.want {
 				t.Errorf("%v: got %v after %v", c, err, time.Since(start))
 			}
 		})
@@ -166,7 +193,7 @@ func TestProofTakesThePlaceOfAPoll(t *testing.T) {
 			start := p.proofs.begin()
 			p.proofs.end(nil)
 			time.AfterFunc(c.round, func() { p.Rows(subscriber.RoundsTenant, `{"format":1}`) })
-			time.AfterFunc(c.fence, func() { p.proofs.request() })
+			time.AfterFunc(c.fence, func() { p.proofs.request(time.Now()) })
 			p.rest(t.Context(), start)
 			if got := time.Since(start); got != c.want {
 				t.Errorf("%v: the next proof begins after %v", c, got)
