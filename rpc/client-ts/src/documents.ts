@@ -2,7 +2,8 @@
 // undefined if a field is missing or has a wrong value.
 
 import { type Amount, parseAmount, wholeNumber, ZERO } from "./amount.js";
-import { type Exception, parseException } from "./except.js";
+import { Exceptions } from "./except.js";
+import { Patterns } from "./patterns.js";
 import type { UserStatus } from "./types.js";
 
 /** Matches each string and each number of valid JSON. */
@@ -44,16 +45,17 @@ export function parsePermissions(json: string): string[] | undefined {
 
 /** A role or a plan. */
 export interface Grant {
-  permissions: string[];
-  /** Undefined if the member is not usable. That matters only if the rules read it. */
-  except: Exception[] | undefined;
+  permissions: Patterns;
+  /** Null if it has none. Undefined if they are not usable, which matters if the rules read them. */
+  except: Exceptions | null | undefined;
 }
 
 export function parseGrant(json: string): Grant | undefined {
   const document = JSON.parse(json) ?? {};
   const permissions = namesOf(document.permissions);
-  const except = namesOf(document.except ?? null)?.flatMap(parseException);
-  return permissions && { permissions, except };
+  const excepted = namesOf(document.except ?? null);
+  const except = excepted && (excepted.length > 0 ? new Exceptions(excepted) : null);
+  return permissions && { permissions: new Patterns(permissions), except };
 }
 
 export function parseCost(json: string): Amount | undefined {

@@ -1,12 +1,14 @@
 // The exceptions of roles and plans. rpc/internal/decision/except.go has the same rules, with their
 // reasons.
 
+import { Patterns } from "./patterns.js";
+
 /** White space, and invisible characters. */
 const BLANKS = /[\p{White_Space}\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}\u2800]+/gu;
 const SEPARATORS = /[,;\n\r\t\u060c\u061b\u3001\uff0c\uff1b]/;
 
 /** One meaning of an exception. */
-export interface Exception {
+interface Meaning {
   /** It has no blanks, and no ASCII capitals. */
   pattern: string;
   /** In an operation with a space, it may continue a name, like the end of "DELETE *.json". */
@@ -14,7 +16,7 @@ export interface Exception {
 }
 
 /** Returns each meaning of a text: the whole, its parts, and their words. */
-export function parseException(text: string): Exception[] {
+function meanings(text: string): Meaning[] {
   const parts = text.split(SEPARATORS).filter((part) => part !== "");
   const names = new Set([text, ...parts].map(plain));
   const words = parts.flatMap((part) => part.split(BLANKS).map(plain));
@@ -25,12 +27,25 @@ export function parseException(text: string): Exception[] {
   ];
 }
 
-/** Reports whether any of the exceptions covers an operation. */
-export function excepts(exceptions: Exception[], operation: string): boolean {
-  if (exceptions.length === 0) return false;
-  const name = plain(operation);
-  const hasSpace = operation.includes(" ");
-  return exceptions.some((e) => !(e.mayContinueName && hasSpace) && matches(e.pattern, name));
+/** The exceptions of a role or a plan. */
+export class Exceptions {
+  readonly #simple: Patterns;
+  /** These have a star before their end. */
+  readonly #others: Meaning[];
+
+  constructor(texts: readonly string[]) {
+    const all = texts.flatMap(meanings);
+    const isSimple = ({ pattern }: Meaning) => !pattern.slice(0, -1).includes("*");
+    this.#simple = new Patterns(all.filter(isSimple).map(({ pattern }) => pattern));
+    this.#others = all.filter((meaning) => !isSimple(meaning));
+  }
+
+  cover(operation: string): boolean {
+    const name = plain(operation);
+    const hasSpace = operation.includes(" ");
+    const fits = (m: Meaning) => !(m.mayContinueName && hasSpace) && matches(m.pattern, name);
+    return this.#simple.covers(name) || this.#others.some(fits);
+  }
 }
 
 function plain(text: string): string {

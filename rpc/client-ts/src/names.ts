@@ -37,15 +37,3 @@ export function checkKey(field: string, key: string): void {
     throw invalid(field, 'must have 1 to 512 bytes of printable text, and not be "." or ".."');
   }
 }
-
-/** Reports whether one of the patterns covers a name. A "*" at the end stands for any text. */
-export function covers(patterns: readonly string[], name: string): boolean {
-  for (const pattern of patterns) {
-    let i = pattern.length;
-    if (pattern[i - 1] === "*" ? --i > name.length : i !== name.length) continue;
-    // From the end, because the names of operations begin alike.
-    while (i > 0 && pattern.charCodeAt(i - 1) === name.charCodeAt(i - 1)) i--;
-    if (i === 0) return true;
-  }
-  return false;
-}

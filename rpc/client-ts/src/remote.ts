@@ -7,7 +7,7 @@ import { isCurrent } from "./current.js";
 import type { Entry } from "./entry.js";
 import { TenantryError } from "./errors.js";
 import { type Send, unary } from "./failover.js";
-import { checkKey, checkName, covers } from "./names.js";
+import { checkKey, checkName } from "./names.js";
 import { ignoresCurrent } from "./oldnode.js";
 import { decideFromReads, readInSession } from "./reads.js";
 import * as requests from "./requests.js";
@@ -291,6 +291,6 @@ export class Remote implements Backend {
   }
 
   #keeps(tenant: string): boolean {
-    return covers(this.settings.nearTenants, tenant.toLowerCase());
+    return this.settings.nearTenants.covers(tenant.toLowerCase());
   }
 }

@@ -10,8 +10,7 @@ import {
   type Wallet,
 } from "./documents.js";
 import type { Input } from "./entry.js";
-import { excepts } from "./except.js";
-import { covers, isKey } from "./names.js";
+import { isKey } from "./names.js";
 import type { Decision, Freshness, Payer, Reason, UserStatus } from "./types.js";
 
 /** The version of these rules. */
@@ -229,9 +228,9 @@ function checkRoles(operation: string, roles: string[], inputs: Inputs, d?: Note
 function permits(input: Input | undefined, operation: string, hasExceptions: boolean) {
   const grant = parsed(input, parseGrant);
   if (!grant) return grant;
-  if (!hasExceptions) return covers(grant.permissions, operation);
-  if (!grant.except) return undefined;
-  return covers(grant.permissions, operation) && !excepts(grant.except, operation);
+  const except = hasExceptions ? grant.except : null;
+  if (except === undefined) return undefined;
+  return grant.permissions.covers(operation) && !except?.cover(operation);
 }
 
 function checkPlan(q: Question, inputs: Inputs, d?: Notes): Verdict {

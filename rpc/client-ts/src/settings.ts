@@ -1,6 +1,7 @@
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { invalid } from "./errors.js";
 import { idText } from "./names.js";
+import { Patterns } from "./patterns.js";
 import type { ClientOptions, Logger, OnDecision, TlsOptions } from "./types.js";
 
 /** The options of a client, checked and with their defaults. */
@@ -10,7 +11,7 @@ export interface Settings {
   secureContext: SecureContext | undefined;
   servername: string | undefined;
   /** In lowercase, because nodes may fold the names of tenants. */
-  nearTenants: string[];
+  nearTenants: Patterns;
   nearBytes: number;
   route: boolean;
   timeoutMs: number;
@@ -39,7 +40,7 @@ export function toSettings(options: ClientOptions): Settings {
     token,
     secureContext: tls && toSecureContext(tls),
     servername: tls?.servername,
-    nearTenants: nearCache ? parseTenants(nearCache) : [],
+    nearTenants: new Patterns(nearCache ? parseTenants(nearCache) : []),
     nearBytes: checkNumber("nearCache.bytes", nearCache?.bytes ?? 64 << 20, 1, 2 ** 40),
     route,
     timeoutMs: checkTimeout(timeoutMs),

@@ -52,6 +52,33 @@ test("each star in an exception stands for any text", () => {
   }
 });
 
+test("a sorted role agrees with a scan of its permissions and exceptions", () => {
+  const terms = { active: new ActiveStatuses(["active"]), exceptions: true };
+  // These sort on both sides of the star, and differently by code unit and by code point.
+  const text = (max) => some(max, () => pick([..."aab!é😀\uff21*"])).join("");
+  const covers = (permission, operation) =>
+    permission === operation ||
+    (permission.endsWith("*") && operation.startsWith(permission.slice(0, -1)));
+  const excepts = (exception, operation) =>
+    new RegExp(`^${exception.replaceAll("*", ".*")}$`, "u").test(operation);
+  const counts = { true: 0, false: 0 };
+  for (let i = 0; i < 1000; i++) {
+    const permissions = some(40, () => pick([..."ab!"]) + text(2) + pick(["", "", "*"]));
+    const except = some(6, () => pick([..."aab*"]) + pick([..."ab!"]) + text(2));
+    const role = { json: JSON.stringify({ permissions, except }) };
+    const status = { json: '{"status":"active","roles":["r"]}' };
+    const get = (kind) => (kind === "role" ? role : status);
+    for (const operation of [...permissions, ...except, ...some(20, () => text(4))]) {
+      const want =
+        permissions.some((p) => covers(p, operation)) && !except.some((e) => excepts(e, operation));
+      const got = allows({ type: "permit", operation }, { terms, get });
+      assert.equal(got, want, `${operation} in ${role.json}`);
+      counts[want]++;
+    }
+  }
+  assert.ok(counts.true > 5000 && counts.false > 5000, JSON.stringify(counts));
+});
+
 test("amounts compare and multiply like integers of any size", () => {
   const amount = () => {
     const whole = pick(["", "-"]) + pick(["0", "1", "10", "9007199254740992", "9007199254740993"]);
