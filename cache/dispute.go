@@ -18,6 +18,8 @@ import (
 type Side struct {
 	// Value is the canonical JSON value. The cache shares the slice: do not modify it.
 	Value []byte
+	// Parsed is as in [Answer].
+	Parsed string
 	// Absent is set if the item does not exist. Value is then empty.
 	Absent bool
 	// Earlier is set if the origin has not contradicted the event, and this side only precedes it. So
@@ -32,7 +34,7 @@ func (s *Side) size() int64 {
 	if s == nil {
 		return 0
 	}
-	return int64(unsafe.Sizeof(*s)) + int64(len(s.Value))
+	return int64(unsafe.Sizeof(*s)) + int64(len(s.Value)+len(s.Parsed))
 }
 
 // ErrBehind means that the origin still shows a value that an event has replaced, so that no
@@ -146,7 +148,7 @@ func (f *flight) noteSides(s *store, e *entry, r *result) {
 			f.sides.disputed, f.sides.origin = true, r.side()
 		}
 	case c != nil && c.Says.Value == late.Unknown && c.other != nil:
-		d := table.Draft{Value: c.other.Value, Head: table.Head{
+		d := table.Draft{Value: c.other.Value, Parsed: c.other.Parsed, Head: table.Head{
 			State: table.Provisional, Source: table.FromEvent,
 			Version: c.Says.Version, Versioned: true, Verified: c.At,
 		}}

@@ -13,17 +13,20 @@ import (
 //  3. A decision that needs the new permission waits for a read, which ends the state.
 
 // Widening reports whether a new state of an item may allow a request that the earlier one does
-// not. It must be fast.
+// not. Each side with a value has its parsed form. It must be fast.
 type Widening func(kind string, before, after Side) bool
 
 func unknownSide() Side { return Side{Unknown: true} }
 
-func sideOf(e *entry) Side { return Side{Value: e.Value(), Absent: e.Absent} }
+func sideOf(e *entry) Side { return Side{Value: e.Value(), Parsed: e.Parsed(), Absent: e.Absent} }
 
-func sideOfDraft(d *table.Draft) Side { return Side{Value: d.Value, Absent: d.Absent} }
+func sideOfDraft(d *table.Draft) Side {
+	return Side{Value: d.Value, Parsed: d.Parsed, Absent: d.Absent}
+}
 
 func (s *store) widens(before, after Side) bool {
-	return s.kind.IsInput && s.tenant.cache.cfg.Widens(s.kind.Name, before, after)
+	return s.kind.IsInput &&
+		s.tenant.cache.cfg.Widens(s.kind.Name, s.withParsed(before), s.withParsed(after))
 }
 
 // grantState describes the latest grant of a claim, until the origin has shown it.

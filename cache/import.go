@@ -75,7 +75,7 @@ func (i *importJob) begin(ctx context.Context, kinds []*Kind) error {
 func (i *importJob) addPage(k *Kind, entries []ExportedEntry) error {
 	var size int64
 	for n := range entries {
-		size += table.EntryBytes(len(entries[n].Key) + len(entries[n].Value))
+		size += table.EntryBytes(k.payload(entries[n].Key, entries[n].Value))
 	}
 	i.tenant.cache.makeRoom(size)
 	i.tenant.mu.Lock()

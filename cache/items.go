@@ -2,6 +2,7 @@ package cache
 
 import (
 	"math"
+	"sync"
 	"time"
 )
 
@@ -12,6 +13,9 @@ type Items struct {
 	Values map[string][]byte
 	// PerTenant hides each item from all tenants but the one whose name is its key.
 	PerTenant bool
+
+	parseOnce sync.Once
+	parsed    map[string]string // by key
 }
 
 // Value returns the value of an item, or nil.
@@ -22,20 +26,32 @@ func (i *Items) Value(tenant, key string) []byte {
 	return i.Values[key]
 }
 
-func (i *Items) read(tenant, key string, o *ReadOptions, now instant) (Answer, error) {
-	value, at := i.Value(tenant, key), time.Duration(now)
+func (c *Cache) readItem(tenant string, k *Kind, key string, o *ReadOptions,
+	now instant) (Answer, error) {
+	value, at := k.Items.Value(tenant, key), time.Duration(now)
 	a := Answer{Value: value, Absent: value == nil, AsOf: at, ReadBy: at}
+	if value != nil && k.IsInput {
+		k.Items.parseOnce.Do(func() { c.parseItems(k) })
+		a.Parsed = k.Items.parsed[key]
+	}
 	if o.tooOld(&a, false) {
 		return Answer{}, ErrTooOld
 	}
 	return a, nil
 }
 
+func (c *Cache) parseItems(k *Kind) {
+	k.Items.parsed = make(map[string]string, len(k.Items.Values))
+	for key, value := range k.Items.Values {
+		k.Items.parsed[key] = c.parse(k, value)
+	}
+}
+
 // readItem allows copies, which go when the kinds are replaced.
 func (t *Tenant) readItem(k *Kind, key string, o *ReadOptions) (Answer, error) {
 	now := t.cache.clock.Now()
 	t.touch(now)
-	a, err := k.Items.read(t.name, key, o, now)
+	a, err := t.cache.readItem(t.name, k, key, o, now)
 	if t.cache.kinds.Load().has(k) {
 		a.TTL = k.TTL
 	}

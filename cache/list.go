@@ -68,7 +68,7 @@ func (l *listLoad) addPage(docs []Document, age time.Duration) error {
 	t := l.store.tenant
 	var bytes int64
 	for i := range docs {
-		bytes += table.EntryBytes(len(docs[i].Key) + len(docs[i].Value))
+		bytes += table.EntryBytes(l.store.kind.payload(docs[i].Key, docs[i].Value))
 	}
 	t.cache.makeRoom(bytes)
 	t.mu.Lock()
@@ -103,7 +103,7 @@ func (l *listLoad) add(d *Document, sent instant) {
 	}
 	l.Keys[d.Key] = true
 	old := s.table.Get(d.Key)
-	if old == nil && (l.leftOut > 0 || s.table.Crowds(len(d.Key)+len(d.Value))) {
+	if old == nil && (l.leftOut > 0 || s.table.Crowds(s.kind.payload(d.Key, d.Value))) {
 		l.leftOut++
 		s.table.NoteLoss()
 		return

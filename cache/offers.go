@@ -120,7 +120,7 @@ func (t *Tenant) appendItems(copies []Copy, k *Kind) []Copy {
 	}
 	now := t.cache.clock.Now()
 	for _, key := range keys {
-		a, _ := k.Items.read(t.name, key, &ReadOptions{}, now) // only options make it fail
+		a, _ := t.cache.readItem(t.name, k, key, &ReadOptions{}, now) // only options make it fail
 		a.TTL = k.TTL
 		copies = append(copies, Copy{k, key, a})
 	}

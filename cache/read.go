@@ -45,7 +45,9 @@ const (
 // Answer is the result of a read.
 type Answer struct {
 	// Value is the canonical JSON value. The cache shares the slice: do not modify it.
-	Value  []byte
+	Value []byte
+	// Parsed is the result of [Config.Parse] for Value, if that is from memory. Otherwise it is empty.
+	Parsed string
 	State  State
 	Source Source
 	// Absent is set if the item does not exist. Value is then empty.
@@ -319,7 +321,7 @@ func (s *store) copyTTL(e *entry, proof, now instant) time.Duration {
 // fill fills a zero answer with an entry, as FRESH or PROVISIONAL, and without a TTL.
 func (a *Answer) fill(e *entry, now instant) {
 	if !e.Absent {
-		a.Value = e.Value()
+		a.Value, a.Parsed = e.Value(), e.Parsed()
 	}
 	a.Absent, a.Version, a.Versioned = e.Absent, e.Version, e.Versioned
 	a.Age, a.AsOf = now.Sub(e.Verified), time.Duration(e.Verified)
@@ -337,7 +339,7 @@ func (a *Answer) fill(e *entry, now instant) {
 func (c *Cache) ReadThrough(ctx context.Context, tenant string, kind *Kind, key string,
 	o ReadOptions) (Answer, error) {
 	if kind.Items != nil {
-		return kind.Items.read(tenant, key, &o, c.clock.Now())
+		return c.readItem(tenant, kind, key, &o, c.clock.Now())
 	}
 	a, err := c.readUncached(ctx, tenant, kind, key, &o)
 	c.CountPassthrough(kind, err)

@@ -297,6 +297,11 @@ func (n *simNode) read(h *item, o ReadOptions) {
 		a, err := n.tenant.Read(context.Background(), k, h.key, o)
 		n.mu.Lock()
 		defer n.mu.Unlock()
+		for _, side := range []*Side{{Value: a.Value, Parsed: a.Parsed}, a.Origin, a.Earlier} {
+			if side != nil && side.Parsed != "" && side.Parsed != string(side.Value) { // see cachetest
+				n.broken = append(n.broken, fmt.Sprintf("%s has the parsed form %s", side.Value, side.Parsed))
+			}
+		}
 		if err == nil && o.Decision && a.State == Provisional {
 			n.checkDecision(h, &a, asked)
 		}

@@ -73,6 +73,7 @@ func (s *store) lag() late.Rule {
 // put stores an entry, tells the watches, and plans the read that the entry waits for. It is the
 // only way into the table. It returns nil if the entry does not fit.
 func (s *store) put(d *table.Draft) *entry {
+	s.addParsed(d)
 	s.date(d)
 	old, e := s.table.Put(d)
 	s.inheritAsk(old, e)

@@ -26,8 +26,8 @@ import (
 //	REQUEST: THIS NODE | OWNER A [| OWNER B]... -> RESULT
 //
 // The request is about Ann's status. It is a read, a batch of reads, a decision, or a batch of
-// decisions ("decisions"), and may be current. A "late" one follows 300 others, which may have used
-// up a budget. The other inputs are fresh on all nodes. A decision accepts a stale yes.
+// two decisions ("decisions"), and may be current. A "late" one follows 300 others, which may have
+// used up a budget. The other inputs are fresh on all nodes. A decision accepts a stale yes.
 //
 // This node has a role:
 //
@@ -53,6 +53,7 @@ import (
 // Further words describe a node:
 //
 //	after 1s   its outcome takes this long
+//	writer     Ann may write, and not read
 //	v1, v2, v3 the version of its value, or the highest one that it knows of
 //	recent     it has just had an event for Ann
 //	knows      it knows that a value from before the outage is old
@@ -65,8 +66,8 @@ import (
 //	ancient    it is older than that
 //
 // The result is a level with "yes" or "no" and the node that it names, or the reason of an error.
-// A node that decides names the last other node that gave it an input. "after" gives the wait, if
-// there is one.
+// A node that decides names the last other node that gave it an input. A batch of decisions adds
+// "and writes" if its second answer is yes. "after" gives the wait, if there is one.
 func TestBetterAnswer(t *testing.T) {
 	files, _ := filepath.Glob("testdata/better/*.txt")
 	if len(files) == 0 {
@@ -105,6 +106,7 @@ func runCase(t *testing.T, given string) (result string) {
 	bubbleWith(t, len(nodes), script, func(t *testing.T, ms *members) {
 		for i, m := range ms.all {
 			m.node.Set("acme", "role", "reader", fresh(`{"permissions":["docs.read"]}`))
+			m.node.Set("acme", "role", "writer", fresh(`{"permissions":["docs.write"]}`))
 			switch n := nodes[i]; {
 			case n.is("dead"):
 				m.Kill()
@@ -161,14 +163,18 @@ func (m *member) askAboutAnn(ctx context.Context, words []string) string {
 	case "decisions":
 		decisions := tenantryv1connect.NewDecisionServiceClient(m.http, m.url)
 		res, err := decisions.AuthorizeMany(ctx, &tenantryv1.AuthorizeManyRequest{
-			Tenant: "acme", Operations: []string{"docs.read"}, UserId: "ann", SkipCredits: true,
-			Current: current, AcceptStale: durationpb.New(time.Hour),
+			Tenant: "acme", Operations: []string{"docs.read", "docs.write"}, UserId: "ann",
+			SkipCredits: true, Current: current, AcceptStale: durationpb.New(time.Hour),
 		})
 		if err != nil {
 			return describeResult(false, nil, err)
 		}
 		res.Freshness.Node = "" // each input may come from another node
-		return describeResult(res.GetResults()[0].GetAllowed(), res.GetFreshness(), nil)
+		result := describeResult(res.GetResults()[0].GetAllowed(), res.GetFreshness(), nil)
+		if res.GetResults()[1].GetAllowed() {
+			result += " and writes"
+		}
+		return result
 	}
 	return "an unknown request"
 }
@@ -199,6 +205,9 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 	n := &scriptedNode{words: words}
 	value := []byte(`{"status":"active","roles":["reader"]}`)
 	opposite := []byte(`{"status":"suspended","roles":["reader"]}`)
+	if n.is("writer") {
+		value = []byte(`{"status":"active","roles":["writer"]}`)
+	}
 	if n.is("no") {
 		value, opposite = opposite, value
 	}
@@ -235,7 +244,7 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 		case "after":
 			n.delay, _ = time.ParseDuration(words[i+1])
 		case "forwarder", "holder", "owner", "follower", "fresh", "dead", "no", "recent", "knows",
-			"hears", "heard", "old", "congested", "unmarked", "0.8", "ancient", n.delay.String():
+			"hears", "heard", "old", "congested", "unmarked", "0.8", "ancient", "writer", n.delay.String():
 		default:
 			t.Fatalf("unknown word %q in %q", word, words)
 		}

@@ -133,8 +133,8 @@ func (ms *members) withOlderRules(m *member) {
 	ms.changeAnswers(m, func(res *tenantryv1.PeerServiceGetResponse) {
 		res.Rules = previousRules
 		for _, r := range res.GetResults() {
-			if r.GetVerdict() != nil {
-				r.Verdict.Reasons = nil
+			for _, v := range r.GetVerdicts() {
+				v.Reasons = nil
 			}
 		}
 	})

@@ -26,6 +26,8 @@ const (
 	// maxPeerBytes bounds the values of one response together: a late response counts as
 	// lost. Reads beyond it are deferred, each to a call of its own.
 	maxPeerBytes = 4 << 20
+	// maxPeerOperations does the same for the time that batches of decisions take.
+	maxPeerOperations = 1000
 )
 
 // peerNode is this node as other nodes use it, apart from reads.
@@ -93,6 +95,7 @@ type peerBatch struct {
 	decisions   *entitlement.Service
 	definitions definition.Set // before the reads
 	peerResults []tenantryv1.PeerResult
+	operations  int // of the batches so far; only with no_wait, whose reads run in turn
 }
 
 // admitDefinition gives a result the hash of this node. On a conflict, it empties the result and
@@ -142,6 +145,11 @@ func (b *peerBatch) read(ctx context.Context, i int) {
 func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead,
 	noWait bool) (ok bool) {
 	p := &b.peerResults[i]
+	if n := len(read.GetQuestion().GetOperations()); noWait && n > 1 {
+		if b.operations += n; b.operations > maxPeerOperations {
+			return false
+		}
+	}
 	switch d, err := b.decisions.DecideForPeer(ctx, read, noWait); {
 	case errors.Is(err, entitlement.ErrNotInMemory):
 		return false
@@ -152,9 +160,11 @@ func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead
 		if d.Freshness.StandsIn {
 			setStandIn(p, d.Freshness.Silence, d.Freshness.IsSettled)
 		}
-		p.Verdict = &tenantryv1.PeerVerdict{
-			Reasons: d.Reasons, CreditCost: d.Cost, AvailableCredits: d.Available,
-			Role: d.Role, Roles: d.Roles,
+		for _, v := range d.Each() {
+			p.Verdicts = append(p.Verdicts, &tenantryv1.PeerVerdict{
+				Reasons: v.Reasons, CreditCost: v.Cost, AvailableCredits: v.Available,
+				Role: v.Role, Roles: v.Roles,
+			})
 		}
 	}
 	return true
@@ -223,13 +233,15 @@ func (b *peerBatch) finish() []*tenantryv1.PeerResult {
 		if hasReloaded && results[i].Result != nil { // the read may have used the new definition
 			admitDefinition(definitions, b.request.GetReads()[i], results[i])
 		}
-		n := len(b.items[i].Value) + results[i].GetVerdict().SizeVT() +
-			results[i].GetOriginSide().SizeVT() + results[i].GetSpan().SizeVT()
+		n := len(b.items[i].Value) + results[i].GetOriginSide().SizeVT() + results[i].GetSpan().SizeVT()
+		for _, v := range results[i].GetVerdicts() {
+			n += v.SizeVT()
+		}
 		if bytes += n; bytes <= maxPeerBytes || bytes == n {
 			continue
 		}
 		bytes -= n
-		results[i].Verdict, results[i].OriginSide, results[i].Span = nil, nil, nil
+		results[i].Verdicts, results[i].OriginSide, results[i].Span = nil, nil, nil
 		if b.request.GetNoWait() {
 			results[i].Result, results[i].Deferred = nil, true
 		} else {
@@ -245,8 +257,8 @@ func (b *peerBatch) finish() []*tenantryv1.PeerResult {
 // and flagShowsID of the gossip.
 func markForPrevious(result *tenantryv1.PeerResult, read *tenantryv1.PeerRead) {
 	result.ForDecision = read.GetForDecision()
-	if result.Verdict != nil {
-		result.Verdict.NamesRoles = true
+	for _, v := range result.GetVerdicts() {
+		v.NamesRoles = true
 	}
 }
 

@@ -25,27 +25,33 @@ func (r Rules) Authorize(tenant, operation, user string, skipCredits bool,
 		return decision.Settings{Active: r.ActiveStatuses, Options: r.Options}
 	}
 	return decision.Decide(decision.ForUser(tenant, operation, user, skipCredits), settings,
-		func(in decision.Input, _ bool) (decision.Document, bool, error) {
+		func(in decision.Input, _ bool) (decision.Fields, bool, error) {
 			value, err := read(in.Kind, in.Key)
 			if errors.Is(err, cache.ErrAbsent) {
-				return decision.Document{}, false, nil
+				return "", false, nil
 			}
-			return decision.Document{JSON: value}, err == nil, err
+			return decision.Parse(in.Kind, value), err == nil, err
 		})
 }
 
 // Check returns an error if decisions read a kind, and cannot use this value of it.
 func (r Rules) Check(kind, key string, value []byte) error {
-	return decision.Document{JSON: value}.Check(decision.Input{Kind: kind, Key: key}, r.Options)
+	return decision.Parse(kind, value).Check(decision.Input{Kind: kind, Key: key}, r.Options)
 }
+
+// ParseInput returns the form of a value that decisions read, for [cache.Config.Parse].
+func ParseInput(kind string, value []byte) string { return string(decision.Parse(kind, value)) }
 
 // Widening returns the comparison that tells a cache which events may grant something.
 func Widening(settings func() DecisionSettings) cache.Widening {
 	return func(kind string, before, after cache.Side) bool {
 		s := settings()
-		return s.Widens(kind, decision.Item{JSON: before.Value, Absent: before.Absent},
-			decision.Item{JSON: after.Value, Absent: after.Absent})
+		return s.Widens(kind, toItem(before), toItem(after))
 	}
+}
+
+func toItem(s cache.Side) decision.Item {
+	return decision.Item{Fields: decision.Fields(s.Parsed), Absent: s.Absent}
 }
 
 // Truth reads a JSON value as decisions read the field unlimited. A missing or null value is false.

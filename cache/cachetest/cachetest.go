@@ -20,6 +20,9 @@ func New(cfg cache.Config) *cache.Cache {
 	cfg.NodeBytes = cmp.Or(cfg.NodeBytes, 1<<30)
 	cfg.Faults = cmp.Or(cfg.Faults, faults.New())
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	if cfg.Parse == nil {
+		cfg.Parse = func(_ string, value []byte) string { return string(value) }
+	}
 	if cfg.TenantBytes == nil {
 		cfg.TenantBytes = func(string) int64 { return 16 << 20 }
 	}

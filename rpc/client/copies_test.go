@@ -39,7 +39,7 @@ func TestDecisionCases(t *testing.T) {
 func runCase(c *cluster, test *decisiontest.Case) {
 	q, want, node := test.Question, test.Want, c.nodes["n0"]
 	status := decision.Input{Kind: decision.KindUserStatus, Key: q.User}
-	document := decision.Document{JSON: []byte(test.Documents[status])}
+	document := decision.Parse(status.Kind, []byte(test.Documents[status]))
 	for _, in := range q.Dependents(status, document, test.Settings.Options) {
 		node.Set(q.Tenant, in.Kind, in.Key, fresh(""))
 	}

@@ -94,7 +94,7 @@ func (in *inputs) missingReads(q *decision.Question, operations []string,
 	in.copies = in.view.Hold()
 	defer in.copies.Release()
 	skipsBalance := q.SkipsBalance(o, in.document)
-	need := func(input decision.Input) decision.Document {
+	need := func(input decision.Input) decision.Fields {
 		d, _, err := in.document(input)
 		isSkipped := skipsBalance && input.Kind == decision.KindCreditBalance
 		if err != nil && !isSkipped {
@@ -103,7 +103,7 @@ func (in *inputs) missingReads(q *decision.Question, operations []string,
 		}
 		return d
 	}
-	for _, input := range q.InputsOfAll(operations, o) {
+	for _, input := range q.AppendInputs(nil, operations, o) {
 		for _, dependent := range q.Dependents(input, need(input), o) {
 			need(dependent)
 		}

@@ -1,6 +1,8 @@
 package peers
 
 import (
+	"slices"
+
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/retry"
 )
@@ -11,6 +13,7 @@ type holding struct {
 	outcome retry.Outcome          // of answer
 	callers retry.Outcome          // see [Read.HoldStandIn]
 	values  []*tenantryv1.PeerSide // see [Answer.Others]
+	denied  []int                  // the operations that any answer has denied
 
 	hadStandIn  bool // even if an error has taken its place
 	isUnsettled bool // see [Answer.IsSettled]
@@ -24,6 +27,11 @@ func (h *holding) standsIn() bool {
 
 // add considers the answer to a read.
 func (h *holding) add(a *Answer, read *tenantryv1.PeerRead) {
+	for i, v := range a.Verdicts {
+		if denies(v) {
+			h.denied = append(h.denied, i)
+		}
+	}
 	outcome := a.outcome()
 	if outcome.StandsIn && !read.GetForDecision() {
 		// A read may get a STALE value that its owner knows to be old. The grace of another owner may
@@ -46,3 +54,13 @@ func (h *holding) add(a *Answer, read *tenantryv1.PeerRead) {
 		h.values = append(h.values, a.OriginSide)
 	}
 }
+
+// contradicts reports whether an answer allows an operation that another one has denied. Only an
+// event is known to be later than a stand-in.
+func (h *holding) contradicts(a *Answer) bool {
+	allows := func(operation int) bool { return !denies(a.Verdicts[operation]) }
+	return a.Verdicts != nil && slices.ContainsFunc(h.denied, allows) &&
+		a.outcome().Grade != retry.FromEvent
+}
+
+func denies(v *tenantryv1.PeerVerdict) bool { return len(v.GetReasons()) > 0 }

@@ -100,7 +100,7 @@ func (rd *reader) authorizeMany(args [][]byte) error {
 	rd.forget()
 	room := rd.server.Responses.Track(rd.caller.ctx, 1)
 	defer rd.w.hold(room)
-	var all entitlement.Decisions
+	var all entitlement.Decision
 	if err := rd.w.wait(room, func(ctx context.Context) (err error) {
 		all, err = rd.server.Entitlements.AskMany(ctx, q.asked(rd.arrival), operations)
 		return err
@@ -110,8 +110,9 @@ func (rd *reader) authorizeMany(args [][]byte) error {
 	rd.w.mapping(4)
 	rd.w.text("results")
 	rd.w.array(len(operations))
+	verdicts := all.Each()
 	for i, operation := range operations {
-		v := &all.Verdicts[i]
+		v := &verdicts[i]
 		rd.w.mapping(5 + rolePairs(v))
 		rd.w.pair("operation", operation)
 		rd.w.verdict(v)

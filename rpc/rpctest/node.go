@@ -92,7 +92,7 @@ func StartNode() (n *Node, stop func()) {
 	kinds := Kinds()
 	reader := origintest.New(&n.table, origin.Config{})
 	n.cache = cachetest.New(cache.Config{
-		Kinds: kinds, Origin: reader, Bound: Bound, ProofTTL: ProofTTL, Widens: widens,
+		Kinds: kinds, Origin: reader, Bound: Bound, ProofTTL: ProofTTL, Parse: parse, Widens: widens,
 	})
 	n.Node = shardtest.New(shard.Config{
 		Kinds: kinds, Cache: n.cache, Limits: shard.Limits{ActivationsPerSecond: 1 << 20},
@@ -113,11 +113,14 @@ func StartNode() (n *Node, stop func()) {
 	}
 }
 
+func parse(kind string, value []byte) string { return string(decision.Parse(kind, value)) }
+
 // widens compares two states under the settings of the preset crm.
 func widens(kind string, before, after cache.Side) bool {
 	settings := decision.Settings{Active: []string{"active"}}
-	return settings.Widens(kind, decision.Item{JSON: before.Value, Absent: before.Absent},
-		decision.Item{JSON: after.Value, Absent: after.Absent})
+	return settings.Widens(kind,
+		decision.Item{Fields: decision.Fields(before.Parsed), Absent: before.Absent},
+		decision.Item{Fields: decision.Fields(after.Parsed), Absent: after.Absent})
 }
 
 // Reload replaces the kinds.

@@ -77,25 +77,31 @@ type Head struct {
 // Draft is an entry that can still be changed.
 type Draft struct {
 	Head
-	Key   string
-	Value []byte
-	ETag  string
-	Due   clock.Instant // of the next read; see [Entry.Due]
+	Key    string
+	Value  []byte
+	Parsed string // see [Entry.Parsed]
+	ETag   string
+	Due    clock.Instant // of the next read; see [Entry.Due]
 
 	Since, Settles clock.Instant // see [Entry.Since]
 }
 
 // Entry is an item in memory. It is immutable except for use. It has no pointers, and begins a
-// block that goes on with the key, the value, and a tail: the due time and the span if they need
-// room, the ETag, and zeros. That is one allocation, which the garbage collector does not scan.
+// block that goes on with the key, the value, its parsed form if it has one, and a tail: the due
+// time and the span if they need room, the ETag, and zeros. That is one allocation, which the
+// garbage collector does not scan.
 type Entry struct {
 	Head
-	hash     uint32 // of the key
-	valueLen uint32
-	keyLen   uint16
-	tailInfo uint16        // the length of the tail, and the form of the span
-	use      atomic.Uint32 // see eviction.go
+	hash      uint32 // of the key
+	valueInfo uint32 // the length of the value, and hasParsed
+	keyLen    uint16
+	tailInfo  uint16        // the length of the tail, and the form of the span
+	use       atomic.Uint32 // see eviction.go
 }
+
+// hasParsed says that the value is followed by the length of its parsed form, and by that form. An
+// Entry fills a cache line, so it has no room for another length.
+const hasParsed = 1 << 31
 
 const (
 	entrySize = int(unsafe.Sizeof(Entry{}))
@@ -141,20 +147,28 @@ func (d *Draft) Entry() *Entry {
 		times = binary.NativeEndian.AppendUint64(times, uint64(d.Since))
 		times = binary.NativeEndian.AppendUint64(times, uint64(d.Settles))
 	}
-	tailAt := entrySize + len(d.Key) + len(d.Value)
+	valueInfo, parsedLen := uint32(len(d.Value)), make([]byte, 0, binary.MaxVarintLen32)
+	if d.Parsed != "" {
+		valueInfo |= hasParsed
+		parsedLen = binary.AppendUvarint(parsedLen, uint64(len(d.Parsed)))
+	}
+	tailAt := entrySize + len(d.Key) + len(d.Value) + len(parsedLen) + len(d.Parsed)
 	block := slices.Grow([]uint64(nil), (tailAt+len(times)+len(etag)+7)/8)
 	e := (*Entry)(unsafe.Pointer(unsafe.SliceData(block)))
-	e.Head, e.keyLen, e.valueLen = d.Head, uint16(len(d.Key)), uint32(len(d.Value))
+	e.Head, e.keyLen, e.valueInfo = d.Head, uint16(len(d.Key)), valueInfo
 	// The tail goes to the end of the allocation, so that charges are exact.
 	e.tailInfo = form | uint16(8*cap(block)-tailAt)
-	copy(e.block()[entrySize:], d.Key)
-	copy(e.Value(), d.Value)
-	copy(e.tail(), times)
-	copy(e.tail()[len(times):], etag)
+	rest := e.prefix(8 * cap(block))[entrySize:]
+	rest = rest[copy(rest, d.Key):]
+	rest = rest[copy(rest, d.Value):]
+	rest = rest[copy(rest, parsedLen):]
+	rest = rest[copy(rest, d.Parsed):]
+	copy(rest[copy(rest, times):], etag)
 	return e
 }
 
-// Draft returns a draft of the next entry of the item.
+// Draft returns a draft of the next entry of the item. It lacks the parsed form, which would not
+// follow a change of the value.
 func (e *Entry) Draft() Draft {
 	return Draft{
 		Head: e.Head, Key: e.Key(), Value: e.Value(), ETag: e.ETag(), Due: e.Due(),
@@ -164,12 +178,32 @@ func (e *Entry) Draft() Draft {
 
 // Bytes returns the size of the entry's allocation.
 func (e *Entry) Bytes() int64 {
-	return int64(entrySize) + int64(e.keyLen) + int64(e.valueLen) + int64(e.tailInfo&tailLenMask)
+	_, tailAt := e.parsedRange()
+	return int64(tailAt) + int64(e.tailInfo&tailLenMask)
 }
 
-func (e *Entry) block() []byte { return unsafe.Slice((*byte)(unsafe.Pointer(e)), e.Bytes()) }
+// prefix returns the first n bytes of the block.
+func (e *Entry) prefix(n int) []byte { return unsafe.Slice((*byte)(unsafe.Pointer(e)), n) }
 
-func (e *Entry) tail() []byte { return e.block()[e.Bytes()-int64(e.tailInfo&tailLenMask):] }
+func (e *Entry) tail() []byte {
+	_, tailAt := e.parsedRange()
+	return e.prefix(tailAt + int(e.tailInfo&tailLenMask))[tailAt:]
+}
+
+func (e *Entry) valueEnd() int { return entrySize + int(e.keyLen) + int(e.valueInfo&^hasParsed) }
+
+// parsedRange returns the place of the parsed form in the block.
+func (e *Entry) parsedRange() (begin, end int) {
+	begin = e.valueEnd()
+	length := 0
+	// Package binary would need a slice, whose end is not known yet.
+	for shift, goesOn := 0, e.valueInfo&hasParsed != 0; goesOn; shift += 7 {
+		b := e.prefix(begin + 1)[begin]
+		length, goesOn = length|int(b&0x7f)<<shift, b >= 0x80
+		begin++
+	}
+	return begin, begin + length
+}
 
 // Key returns the key. It shares the memory of the entry, so clone it to keep it.
 func (e *Entry) Key() string {
@@ -177,9 +211,16 @@ func (e *Entry) Key() string {
 }
 
 // Value returns the canonical value. Its capacity is its length, so that append copies it.
-func (e *Entry) Value() []byte {
-	begin := entrySize + int(e.keyLen)
-	return unsafe.Slice((*byte)(unsafe.Pointer(e)), begin+int(e.valueLen))[begin:]
+func (e *Entry) Value() []byte { return e.prefix(e.valueEnd())[entrySize+int(e.keyLen):] }
+
+// Parsed returns the form of the value that decisions read, or "". It shares the memory of the
+// entry.
+func (e *Entry) Parsed() string {
+	begin, end := e.parsedRange()
+	if begin == end {
+		return ""
+	}
+	return unsafe.String((*byte)(unsafe.Pointer(e)), end)[begin:]
 }
 
 // ETag returns the validator of the value, or "".

@@ -104,8 +104,15 @@ func TestEntryHasItsDraft(t *testing.T) {
 		if d.Next == due.Confirm {
 			d.Due = clock.Instant(rapid.Int64().Draw(r, "due"))
 		}
-		if got := d.Entry().Draft(); !reflect.DeepEqual(got, d) {
+		d.Parsed = strings.Repeat("p", rapid.IntRange(0, 100_000).Draw(r, "parsed"))
+		e := d.Entry()
+		got := e.Draft()
+		if got.Parsed = e.Parsed(); !reflect.DeepEqual(got, d) {
 			r.Fatalf("got %.80v, want %.80v", got, d)
+		}
+		least := EntryBytes(len(d.Key) + len(d.Value) + len(d.Parsed) + len(d.ETag))
+		if e.Bytes() < least {
+			r.Fatalf("it counts %d bytes, and has at least %d", e.Bytes(), least)
 		}
 	})
 }

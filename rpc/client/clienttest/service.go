@@ -120,12 +120,12 @@ func (s service) decide(req request, q decision.Question,
 	quantity string) (decision.Verdict, error) {
 	q.Quantity, _ = decision.ParseQuantity(quantity)
 	v, err := decision.Decide(q, s.fake.settings,
-		func(in decision.Input, _ bool) (decision.Document, bool, error) {
+		func(in decision.Input, _ bool) (decision.Fields, bool, error) {
 			value, err := s.read(req, in.Kind, in.Key)
 			if connect.CodeOf(err) == connect.CodeNotFound {
 				err = nil
 			}
-			return decision.Document{JSON: value}, value != nil, err
+			return decision.Parse(in.Kind, value), value != nil, err
 		})
 	if e, ok := errors.AsType[*decision.UnusableError](err); ok {
 		err = failure(connect.CodeUnavailable, "invalid_value", "the origin's "+e.Error())

@@ -30,47 +30,43 @@ func outcomeOf(v decision.Verdict, err error) decisiontest.Outcome {
 func TestCases(t *testing.T) {
 	for _, c := range decisiontest.Cases(t, "testdata/cases.json") {
 		q, options := c.Question, c.Settings.Options
-		listed := q.AppendInputs(nil, options)
-		for _, in := range q.AppendInputs(nil, options) {
-			document := decision.Document{JSON: []byte(c.Documents[in])}
-			listed = append(listed, q.Dependents(in, document, options)...)
+		fieldsOf := func(in decision.Input) decision.Fields {
+			if c.Documents[in] == "" {
+				return ""
+			}
+			return decision.Parse(in.Kind, []byte(c.Documents[in]))
 		}
-		for _, parsed := range []bool{false, true} {
-			var read []decision.Input
-			find := func(in decision.Input, _ bool) (d decision.Document, exists bool, err error) {
-				read = append(read, in)
-				if slices.Contains(c.Unavailable, in) {
-					return d, false, errors.New("unavailable")
-				}
-				d.JSON = []byte(c.Documents[in])
-				if parsed {
-					d.Fields = decision.Parse(in.Kind, d.JSON)
-				}
-				if d.Fields != "" {
-					d.JSON = nil
-				}
-				return d, c.Documents[in] != "", nil
+		listed := q.AppendInputs(nil, []string{q.Operation}, options)
+		for _, in := range slices.Clone(listed) {
+			listed = append(listed, q.Dependents(in, fieldsOf(in), options)...)
+		}
+		var read []decision.Input
+		find := func(in decision.Input, _ bool) (_ decision.Fields, exists bool, err error) {
+			read = append(read, in)
+			if slices.Contains(c.Unavailable, in) {
+				return "", false, errors.New("unavailable")
 			}
-			v, err := decision.Decide(q, func() decision.Settings { return c.Settings }, find)
-			names := &decisiontest.Names{Role: v.Role, Roles: v.Roles}
-			if diff := cmp.Diff(c.Names, names); c.Names != nil && diff != "" {
-				t.Errorf("%s, parsed %v: %s", c.Name, parsed, diff)
-			}
-			got := outcomeOf(v, err)
-			if diff := cmp.Diff(c.Want, got); diff != "" {
-				t.Errorf("%s, parsed %v: %s", c.Name, parsed, diff)
-			}
-			if !isSubset(read, listed) {
-				t.Errorf("%s: the rules read %v, but the inputs are %v", c.Name, read, listed)
-			}
-			isYes := got.Error == "" && len(got.Reasons) == 0
-			if isYes && !isSubset(listed, read) {
-				t.Errorf("%s: the inputs are %v, but a yes needs only %v", c.Name, listed, read)
-			}
-			allowed, err := decision.Allows(&q, c.Settings, find)
-			if allowed != isYes || outcomeOf(decision.Verdict{}, err).Error != c.Want.Error {
-				t.Errorf("%s, parsed %v: Allows returns %v, %v", c.Name, parsed, allowed, err)
-			}
+			return fieldsOf(in), c.Documents[in] != "", nil
+		}
+		v, err := decision.Decide(q, func() decision.Settings { return c.Settings }, find)
+		names := &decisiontest.Names{Role: v.Role, Roles: v.Roles}
+		if diff := cmp.Diff(c.Names, names); c.Names != nil && diff != "" {
+			t.Errorf("%s: %s", c.Name, diff)
+		}
+		got := outcomeOf(v, err)
+		if diff := cmp.Diff(c.Want, got); diff != "" {
+			t.Errorf("%s: %s", c.Name, diff)
+		}
+		if !isSubset(read, listed) {
+			t.Errorf("%s: the rules read %v, but the inputs are %v", c.Name, read, listed)
+		}
+		isYes := got.Error == "" && len(got.Reasons) == 0
+		if isYes && !isSubset(listed, read) {
+			t.Errorf("%s: the inputs are %v, but a yes needs only %v", c.Name, listed, read)
+		}
+		allowed, err := decision.Allows(&q, c.Settings, find)
+		if allowed != isYes || outcomeOf(decision.Verdict{}, err).Error != c.Want.Error {
+			t.Errorf("%s: Allows returns %v, %v", c.Name, allowed, err)
 		}
 	}
 }

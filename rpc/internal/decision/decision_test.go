@@ -16,7 +16,7 @@ func TestPermissionWithoutStarIsExact(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p := rapid.StringMatching(`[ab.]{0,4}`).Draw(t, "permission")
 		o := rapid.StringMatching(`[ab.*]{1,4}`).Draw(t, "operation")
-		if covers([]byte(p), o) != (p == o) || covers([]byte(p+"*"), o) != strings.HasPrefix(o, p) {
+		if covers(p, o) != (p == o) || covers(p+"*", o) != strings.HasPrefix(o, p) {
 			t.Fatal("wrong")
 		}
 	})

@@ -1,6 +1,7 @@
 package decision
 
 import (
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -11,119 +12,132 @@ import (
 // A misspelled permission denies, and somebody complains. A misspelled exception allows, and nobody
 // does. So an exception covers each operation that its author may have meant.
 
-func listExcepts(exceptions packed.List, operation string) bool {
-	for exception := range exceptions.All {
-		if excepts(exception, operation) {
-			return true
+// exceptions has the meanings of the exceptions of a role or a plan. It is a [packed.List]. The
+// first text is a [sorted] set. The others, in order, are the patterns that such a set cannot hold.
+// The zero value is empty.
+type exceptions string
+
+// mayContinueName precedes a pattern that does not count for an operation with a space. The last
+// word of "DELETE *.json" does not cover "GET /a.json". No pattern has a blank of its own.
+const mayContinueName = " "
+
+func appendExceptions(list []byte, texts []string) []byte {
+	if len(texts) == 0 {
+		return list
+	}
+	var simple, others []string
+	for _, text := range texts {
+		for _, pattern := range meanings(text) {
+			if strings.Contains(stem(pattern), "*") {
+				others = append(others, pattern)
+			} else {
+				simple = append(simple, pattern)
+			}
 		}
 	}
-	return false
+	list = packed.Append(list, sortPatterns(simple))
+	slices.Sort(others)
+	for _, pattern := range slices.Compact(others) {
+		list = packed.Append(list, pattern)
+	}
+	return list
 }
 
-// excepts reports whether an exception covers an operation. It may be several exceptions in one
-// text, such as "a.b, a.c" or "a.b a.c". The whole text counts too, because the name of an
-// operation may have such signs.
-func excepts(exception, operation string) bool {
-	if matches(exception, operation) {
-		return true
+// meanings returns the patterns of an exception. It may be several exceptions in one text, such as
+// "a.b, a.c" or "a.b a.c". The whole text counts too, because the name of an operation may have
+// such signs.
+func meanings(exception string) []string {
+	patterns := []string{plain(exception)}
+	for part := range strings.FieldsFuncSeq(exception, isSeparator) {
+		if part != exception {
+			patterns = append(patterns, plain(part))
+		}
+		for word := range strings.FieldsFuncSeq(part, isBlank) {
+			switch {
+			case word == part, strings.Trim(word, "*") == "": // "edit *" does not cover everything
+			case word[0] == '*':
+				patterns = append(patterns, mayContinueName+plain(word))
+			default:
+				patterns = append(patterns, plain(word))
+			}
+		}
 	}
-	if isOneWord(exception) {
+	return patterns
+}
+
+func (e exceptions) split() (simple sorted, others packed.List) {
+	if e == "" {
+		return "", ""
+	}
+	first, others := packed.List(e).Cut()
+	return sorted(first), others
+}
+
+// cover reports whether any exception covers an operation.
+func (e exceptions) cover(operation string) bool {
+	if e == "" {
 		return false
 	}
-	for part := range strings.FieldsFuncSeq(exception, isSeparator) {
-		if matches(part, operation) || matchesWord(part, operation) {
+	name, hasSpace := plain(operation), strings.Contains(operation, " ")
+	simple, others := e.split()
+	for text := range others.All {
+		pattern, mayContinue := strings.CutPrefix(text, mayContinueName)
+		continuesName := mayContinue && hasSpace
+		if !continuesName && matches(pattern, name) {
 			return true
 		}
 	}
-	return false
+	return simple.covers(name)
 }
 
-// matchesWord reports whether a word of an exception covers an operation by itself. The last words
-// of "edit *" and "DELETE *.json" do not cover "GET /a.json".
-func matchesWord(exception, operation string) bool {
-	for word := range strings.FieldsFuncSeq(exception, isBlank) {
-		isOnlyStars := strings.Trim(word, "*") == ""
-		continuesName := word[0] == '*' && strings.Contains(operation, " ")
-		if !isOnlyStars && !continuesName && matches(word, operation) {
-			return true
-		}
-	}
-	return false
-}
-
-// matches compares a pattern with an operation, without blanks and ASCII case. Each "*" stands for
-// any text. After a mismatch, only the last star takes one more character: the first match of each
-// earlier part leaves the most room for the rest.
-func matches(pattern, operation string) bool {
-	// The names of a service begin alike, and equal bytes need no decoding.
-	same := 0
-	for same < min(len(pattern), len(operation)) && pattern[same] == operation[same] {
-		if pattern[same] == '*' || pattern[same] >= utf8.RuneSelf {
-			break
-		}
-		same++
-	}
-	pattern, operation = pattern[same:], operation[same:]
-
-	var afterStar, afterTaken string // the rest of the pattern, and of the operation
-	hasStar := false
-	for {
-		want, patternRest := nextSign(pattern)
-		got, operationRest := nextSign(operation)
-		switch {
-		case want == '*' && patternRest == "":
-			return true
-		case want == '*':
-			hasStar = true
-			afterStar, afterTaken = patternRest, operation
-			pattern = patternRest
-		case got == endOfText:
-			return want == endOfText
-		case want == got:
-			pattern, operation = patternRest, operationRest
-		case hasStar:
-			_, afterTaken = nextSign(afterTaken)
-			pattern, operation = afterStar, afterTaken
-		default:
+// include reports whether the exceptions are known to cover each operation that earlier ones do.
+func (e exceptions) include(earlier exceptions) bool {
+	simple, others := e.split()
+	earlierSimple, earlierOthers := earlier.split()
+	patterns := others.Texts()
+	for pattern := range earlierOthers.All {
+		if _, stays := slices.BinarySearch(patterns, pattern); !stays {
 			return false
 		}
 	}
+	return simple.includes(earlierSimple)
 }
 
-const endOfText = -1
+// matches compares a pattern with a name. Each "*" stands for any text. The first match of each
+// part leaves the most room for the rest, so one pass is enough.
+func matches(pattern, name string) bool {
+	part, pattern, isFollowed := strings.Cut(pattern, "*")
+	if !isFollowed {
+		return part == name
+	}
+	name, ok := strings.CutPrefix(name, part)
+	for ok {
+		if part, pattern, isFollowed = strings.Cut(pattern, "*"); !isFollowed {
+			return strings.HasSuffix(name, part)
+		}
+		_, name, ok = strings.Cut(name, part)
+	}
+	return false
+}
 
-// nextSign returns the first character that is not blank, with ASCII in lowercase, or [endOfText].
-func nextSign(text string) (sign rune, rest string) {
-	for text != "" {
-		c, size := utf8.DecodeRuneInString(text)
-		text = text[size:]
+// plain returns a text without blanks, and with ASCII in lowercase.
+func plain(text string) string {
+	return strings.Map(func(c rune) rune {
 		switch {
 		case 'A' <= c && c <= 'Z':
-			return c - 'A' + 'a', text
-		case isVisibleASCII(c), !isBlank(c):
-			return c, text
+			return c - 'A' + 'a'
+		case isBlank(c):
+			return -1
 		}
-	}
-	return endOfText, ""
+		return c
+	}, text)
 }
-
-// isOneWord spares the usual exception the search for its parts.
-func isOneWord(exception string) bool {
-	for i := range len(exception) {
-		if c := rune(exception[i]); !isVisibleASCII(c) || c == ',' || c == ';' {
-			return false
-		}
-	}
-	return true
-}
-
-func isVisibleASCII(c rune) bool { return '!' <= c && c <= '~' }
 
 // isBlank reports whether a character is white space, or invisible.
 func isBlank(c rune) bool {
 	const brailleBlank = '\u2800'
 	if c < utf8.RuneSelf {
-		return !isVisibleASCII(c)
+		return c < '!' || c > '~'
 	}
 	return c == brailleBlank || unicode.In(c, unicode.White_Space, unicode.Cc, unicode.Cf,
 		unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point)

@@ -9,6 +9,10 @@ import (
 	"pgregory.net/rapid"
 )
 
+func excepts(exception, operation string) bool {
+	return exceptions(appendExceptions(nil, []string{exception})).cover(operation)
+}
+
 func TestExceptionsMatchLikeARegularExpression(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		exception := rapid.StringMatching(`[aAé.*]{0,6}`).Draw(t, "exception")
@@ -18,10 +22,9 @@ func TestExceptionsMatchLikeARegularExpression(t *testing.T) {
 		for _, operation := range rapid.SliceOfN(operations, 20, 20).Draw(t, "operations") {
 			operation = strings.ReplaceAll(operation, "É", "é")
 			want := !regexp.MustCompile("^" + pattern + "$").MatchString(operation)
-			for _, d := range []Document{{JSON: role}, {Fields: Parse(KindRole, role)}} {
-				if got, err := d.permits(Input{}, operation, true); got != want || err != nil {
-					t.Fatalf("%q: got %v, %v", operation, got, err)
-				}
+			got, err := Parse(KindRole, role).permits(Input{}, operation, true)
+			if got != want || err != nil {
+				t.Fatalf("%q: got %v, %v", operation, got, err)
 			}
 		}
 	})
@@ -93,9 +96,10 @@ func TestDocumentsThatMisleadOlderRules(t *testing.T) {
 func BenchmarkExcepts(b *testing.B) {
 	for _, exception := range []string{"crm.leads.delete", "crm.*.delete", "crm.a, crm.b"} {
 		b.Run(exception, func(b *testing.B) {
+			parsed := exceptions(appendExceptions(nil, []string{exception}))
 			b.ReportAllocs()
 			for b.Loop() {
-				if excepts(exception, "crm.leads.create") {
+				if parsed.cover("crm.leads.create") {
 					b.Fatal("it covers another operation")
 				}
 			}

@@ -6,80 +6,167 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/packed"
 )
 
-// Fields are the parts of a document that the rules read, in one string. A client keeps them
-// beside the document, and the rules read them without an allocation.
+// Fields are the parts of a document that the rules read, in one string. Nodes and clients keep
+// them beside the document, so a decision parses nothing.
+//
+// They are a [packed.List]. Its first text names the member that is unusable, or is empty.
 type Fields string
 
-// Parse returns the fields of a document, for all settings. They are empty if the kind is no
-// input, or if a part of the document is unusable.
-func Parse(kind string, document []byte) Fields {
-	d := Document{JSON: document}
-	switch kind {
+// These members matter only under some settings. So the fields have the rest of their document,
+// even if one of them is unusable.
+const (
+	memberAccount   = "account"
+	memberExcept    = "except"
+	memberUnlimited = "unlimited"
+)
+
+// open returns the texts after the first. The error is an [*UnusableError], unless only the ignored
+// member is unusable.
+func (f Fields) open(in Input, ignored string) (packed.List, error) {
+	if f == "" { // an absent item
+		return "", &UnusableError{in.Kind, in.Key, "value"}
+	}
+	unusable, rest := packed.List(f).Cut()
+	if unusable != "" && unusable != ignored {
+		return "", &UnusableError{in.Kind, in.Key, unusable}
+	}
+	return rest, nil
+}
+
+// Check returns the [*UnusableError] that a decision would get from the fields, or nil.
+func (f Fields) Check(in Input, o Options) (err error) {
+	switch in.Kind {
 	case KindUserStatus:
-		if u, err := d.user(""); err == nil {
-			return u.pack()
+		if _, err = f.user(in.Key); err == nil && o.Payer == PayerAccount {
+			_, err = f.account(in.Key)
 		}
-	case KindRole, KindPlan:
-		return packGrant(document)
+	case KindRole:
+		_, err = f.grant(in, o.Exceptions)
+	case KindPlan:
+		if o.Plan {
+			_, err = f.grant(in, true)
+		}
 	case KindCreditConfig:
-		if cost, err := d.cost(""); err == nil {
-			return (&balance{amount: cost}).pack()
-		}
+		_, err = f.cost(in.Key)
 	case KindCreditBalance:
-		if b, err := d.balance("", true); err == nil {
-			return b.pack()
-		}
+		_, err = f.balance(in.Key, o.Unlimited)
 	}
-	return ""
+	return err
 }
 
-func (u *user) pack() Fields {
-	list := packed.Append([]byte{flag(u.badAccount)}, u.status)
-	return Fields(packed.Append(list, u.account)) + Fields(u.roles)
+// user is a user-status.
+type user struct {
+	status  string
+	account string      // empty if the user has none, or if it is unusable
+	roles   packed.List // distinct
 }
 
-func (f Fields) user() (u user) {
-	u.badAccount = f[0] != 0
-	u.status, u.roles = packed.List(f[1:]).Cut()
-	u.account, u.roles = u.roles.Cut()
-	return u
-}
-
-// packGrant returns the fields of a role or a plan.
-func packGrant(document []byte) Fields {
-	permissions, except := grantFields(document)
-	var list []byte
-	add := func(text []byte) { list = packed.Append(list, text) }
-	if !eachName(permissions, add) {
-		return ""
+func (f Fields) user(key string) (u user, _ error) {
+	rest, err := f.open(Input{KindUserStatus, key}, memberAccount)
+	if err != nil {
+		return u, err
 	}
-	list = packed.Append(nil, list)
-	if !isNull(except) && !eachName(except, add) {
-		return ""
+	u.status, rest = rest.Cut()
+	u.account, u.roles = rest.Cut()
+	return u, nil
+}
+
+// account returns the account in a user-status, and fails if that is unusable.
+func (f Fields) account(key string) (string, error) {
+	if _, err := f.open(Input{KindUserStatus, key}, ""); err != nil {
+		return "", err
 	}
-	return Fields(list)
+	u, err := f.user(key)
+	return u.account, err
 }
 
-func (f Fields) grant() (permissions, except packed.List) {
-	first, except := packed.List(f).Cut()
-	return packed.List(first), except
+// grant is a role or a plan.
+type grant struct {
+	permissions sorted
+	exceptions  exceptions
 }
 
-// pack also serves for a cost.
-func (b *balance) pack() Fields {
-	list := []byte{flag(b.unlimited), flag(b.negative)}
-	list = packed.Append(list, b.text)
-	list = packed.Append(list, b.digits)
-	return Fields(binary.AppendVarint(list, b.exponent))
+func (f Fields) grant(in Input, hasExceptions bool) (g grant, _ error) {
+	ignored := memberExcept
+	if hasExceptions {
+		ignored = ""
+	}
+	rest, err := f.open(in, ignored)
+	if err != nil {
+		return g, err
+	}
+	permissions, rest := rest.Cut()
+	g.permissions = sorted(permissions)
+	if hasExceptions {
+		g.exceptions = exceptions(rest)
+	}
+	return g, nil
 }
 
-// unpack fills b in place, because copies of it would take longer than the rest.
-func (b *balance) unpack(f Fields) {
-	b.unlimited, b.negative = f[0] != 0, f[1] != 0
-	rest := packed.List(f[2:])
-	b.text, rest = rest.Cut()
-	b.digits, rest = rest.Cut()
-	b.exponent, _ = binary.Varint([]byte(rest))
+// permits reports whether a permission of a role or a plan covers an operation, and none of its
+// exceptions does.
+func (f Fields) permits(in Input, operation string, hasExceptions bool) (bool, error) {
+	g, err := f.grant(in, hasExceptions)
+	return g.permissions.covers(operation) && !g.exceptions.cover(operation), err
+}
+
+// balance is a credit-balance. An unlimited one may have no amount.
+type balance struct {
+	amount
+
+	unlimited bool
+}
+
+func (f Fields) balance(key string, mayBeUnlimited bool) (b balance, _ error) {
+	ignored := memberUnlimited
+	if mayBeUnlimited {
+		ignored = ""
+	}
+	rest, err := f.open(Input{KindCreditBalance, key}, ignored)
+	if err != nil {
+		return b, err
+	}
+	b.unlimited = rest[0] != 0 && mayBeUnlimited
+	b.unpack(rest[1:])
+	if b.text == "" && !b.unlimited {
+		return balance{}, &UnusableError{KindCreditBalance, key, "availableCredits"}
+	}
+	return b, nil
+}
+
+func (f Fields) cost(operation string) (cost amount, _ error) {
+	rest, err := f.open(Input{KindCreditConfig, operation}, "")
+	if err == nil {
+		cost.unpack(rest)
+	}
+	return cost, err
+}
+
+// Amount returns the number in a credit-config or a credit-balance, with the digits that the origin
+// sent. The error is an [*UnusableError].
+func Amount(kind, key string, document []byte) (string, error) {
+	f := Parse(kind, document)
+	if kind == KindCreditBalance {
+		b, err := f.balance(key, false)
+		return b.text, err
+	}
+	cost, err := f.cost(key)
+	return cost.text, err
+}
+
+func (a *amount) pack(list []byte) []byte {
+	list = append(list, flag(a.negative))
+	list = packed.Append(list, a.text)
+	list = packed.Append(list, a.digits)
+	return binary.AppendVarint(list, a.exponent)
+}
+
+// unpack fills a in place, because copies of it would take longer than the rest.
+func (a *amount) unpack(list packed.List) {
+	a.negative = list[0] != 0
+	a.text, list = list[1:].Cut()
+	a.digits, list = list.Cut()
+	a.exponent, _ = binary.Varint([]byte(list))
 }
 
 func flag(isSet bool) byte {

@@ -17,12 +17,13 @@ func IsInput(kind string) bool { return slices.Contains(InputKinds(), kind) }
 // neither a cost nor a balance.
 func MayBeAbsent(kind string) bool { return kind == KindCreditConfig || kind == KindCreditBalance }
 
-// AppendInputs appends the inputs that follow from the question and the options.
-// [Question.Dependents] finds the rest. A caller uses both to read the documents side by side
-// before it calls [Decide], which would wait for one after the other.
+// AppendInputs appends the distinct inputs that follow from the question, from some operations in
+// place of its own, and from the options. [Question.Dependents] finds the rest. A caller uses both
+// to read the documents side by side before it calls [Decide], which would wait for one after the
+// other.
 //
 // An input with dependents comes first. The input that a cache lacks most often comes last.
-func (q *Question) AppendInputs(inputs []Input, o Options) []Input {
+func (q *Question) AppendInputs(inputs []Input, operations []string, o Options) []Input {
 	if q.Type.ChecksRoles() || q.needsAccount(o) {
 		inputs = append(inputs, Input{KindUserStatus, q.User})
 	}
@@ -30,7 +31,12 @@ func (q *Question) AppendInputs(inputs []Input, o Options) []Input {
 		inputs = append(inputs, Input{KindPlan, q.Tenant})
 	}
 	if q.Type.checksCost() {
-		inputs = append(inputs, Input{KindCreditConfig, q.Operation})
+		seen := make(map[string]bool, len(operations))
+		for _, operation := range operations {
+			if !seen[operation] {
+				seen[operation], inputs = true, append(inputs, Input{KindCreditConfig, operation})
+			}
+		}
 	}
 	if q.Type.checksBalance() && !q.needsAccount(o) {
 		inputs = append(inputs, Input{KindCreditBalance, o.payer(q)})
@@ -38,23 +44,10 @@ func (q *Question) AppendInputs(inputs []Input, o Options) []Input {
 	return inputs
 }
 
-// InputsOfAll is [Question.AppendInputs] for each of the operations, without duplicates.
-func (q *Question) InputsOfAll(operations []string, o Options) (inputs []Input) {
-	seen, one := make(map[Input]bool, len(operations)), *q
-	for _, one.Operation = range operations {
-		for _, in := range one.AppendInputs(make([]Input, 0, 4), o) {
-			if !seen[in] {
-				seen[in], inputs = true, append(inputs, in)
-			}
-		}
-	}
-	return inputs
-}
-
 // Dependents returns the inputs that the document of an input names: the roles and the account of
 // a user. They have no dependents of their own. An absent or unusable document names none, and
 // [Decide] reports it.
-func (q *Question) Dependents(in Input, document Document, o Options) (inputs []Input) {
+func (q *Question) Dependents(in Input, document Fields, o Options) (inputs []Input) {
 	if in.Kind != KindUserStatus {
 		return nil
 	}
@@ -77,7 +70,7 @@ func (q *Question) Dependents(in Input, document Document, o Options) (inputs []
 // SkipsBalance reports whether nobody should wait for the balance: the caller does not get it, and
 // the operation is known to be free. LookUp must fail rather than wait.
 func (q *Question) SkipsBalance(o Options,
-	lookUp func(Input) (document Document, exists bool, err error)) bool {
+	lookUp func(Input) (document Fields, exists bool, err error)) bool {
 	if !q.HidesBalance || !q.Type.checksBalance() {
 		return false
 	}

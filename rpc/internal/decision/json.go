@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// A decision needs one or two fields of each document, and a node has checked the syntax before it
+// The rules need one or two fields of each document, and a node has checked the syntax before it
 // kept the document. So these functions only skip to a field. For valid JSON they agree with
 // encoding/json. For other input their results mean nothing, but they do not panic.
 

@@ -37,7 +37,7 @@ func checkTotal(t *testing.T, cost string, q Quantity) {
 		credits := new(big.Rat).Add(want, offset).FloatString(decimals)
 		document := fmt.Appendf(nil, `{"cost":%s,"availableCredits":%s}`, cost, credits)
 		v, err := Decide(Question{Type: Afford, Quantity: q}, func() Settings { return Settings{} },
-			func(Input, bool) (Document, bool, error) { return Document{JSON: document}, true, nil })
+			func(in Input, _ bool) (Fields, bool, error) { return Parse(in.Kind, document), true, nil })
 		got, ok := new(big.Rat).SetString(v.Cost)
 		if err != nil || !ok || got.Cmp(want) != 0 || !json.Valid([]byte(v.Cost)) {
 			t.Fatalf("%s times %s: got %s, %v", q, cost, v.Cost, err)

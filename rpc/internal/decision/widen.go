@@ -1,13 +1,10 @@
 package decision
 
-import (
-	"slices"
-	"strings"
-)
+import "slices"
 
 // Item is the state of an input. The zero value is unknown.
 type Item struct {
-	JSON   []byte
+	Fields Fields
 	Absent bool
 }
 
@@ -30,14 +27,12 @@ func (s *Settings) Widens(kind string, before, after Item) bool {
 	return false
 }
 
-func (i Item) document() Document { return Document{JSON: i.JSON} }
-
 func (s *Settings) widensStatus(before, after Item) bool {
-	next, err := after.document().user("")
+	next, err := after.Fields.user("")
 	if err != nil {
 		return false
 	}
-	old, err := before.document().user("")
+	old, err := before.Fields.user("")
 	// A question about credits alone reads the account of an inactive user too.
 	if s.Payer == PayerAccount && next.account != "" && next.account != old.account {
 		return true
@@ -48,7 +43,7 @@ func (s *Settings) widensStatus(before, after Item) bool {
 	if err != nil || !s.isActive(old.status) {
 		return true
 	}
-	had := slices.Collect(old.roles.All)
+	had := old.roles.Texts()
 	for role := range next.roles.All {
 		if !slices.Contains(had, role) {
 			return true
@@ -57,41 +52,14 @@ func (s *Settings) widensStatus(before, after Item) bool {
 	return false
 }
 
-// grant is a role or a plan. An unusable one has no permissions.
-type grant struct{ permissions, except []string }
-
-func parseGrant(i Item, hasExceptions bool) (g grant) {
-	permissions, except := grantFields(i.JSON)
-	var ok bool
-	g.permissions, ok = Names(permissions)
-	if ok && hasExceptions && !isNull(except) {
-		g.except, ok = Names(except)
-	}
-	if !ok {
-		return grant{}
-	}
-	return g
-}
-
+// widensGrant compares two roles or plans. An unusable one has no permissions.
 func widensGrant(before, after Item, hasExceptions bool) bool {
-	old, next := parseGrant(before, hasExceptions), parseGrant(after, hasExceptions)
-	if len(next.permissions) == 0 {
+	old, _ := before.Fields.grant(Input{}, hasExceptions)
+	next, _ := after.Fields.grant(Input{}, hasExceptions)
+	if next.permissions == "" {
 		return false
 	}
-	slices.Sort(next.except)
-	for _, exception := range old.except {
-		if _, stays := slices.BinarySearch(next.except, exception); !stays {
-			return true
-		}
-	}
-	slices.Sort(old.permissions)
-	patterns := slices.DeleteFunc(slices.Clone(old.permissions),
-		func(permission string) bool { return !strings.HasSuffix(permission, "*") })
-	return slices.ContainsFunc(next.permissions, func(permission string) bool {
-		_, isOld := slices.BinarySearch(old.permissions, permission)
-		prefix := strings.TrimSuffix(permission, "*") // of each operation that it covers
-		return !isOld && !slices.ContainsFunc(patterns, func(p string) bool { return covers(p, prefix) })
-	})
+	return !old.permissions.includes(next.permissions) || !next.exceptions.include(old.exceptions)
 }
 
 func (s *Settings) widensPrice(before, after Item) bool {
@@ -114,16 +82,16 @@ func (s *Settings) price(i Item) (cost amount, ok bool) {
 	if i.Absent {
 		return amount{text: "0"}, s.FreeUnpriced
 	}
-	cost, err := i.document().cost("")
+	cost, err := i.Fields.cost("")
 	return cost, err == nil
 }
 
 func (s *Settings) widensBalance(before, after Item) bool {
-	next, err := after.document().balance("", s.Unlimited)
+	next, err := after.Fields.balance("", s.Unlimited)
 	if err != nil {
 		return false
 	}
-	old, err := before.document().balance("", s.Unlimited)
+	old, err := before.Fields.balance("", s.Unlimited)
 	switch {
 	case err != nil:
 		return true

@@ -5,43 +5,52 @@ import (
 	"testing"
 )
 
-var absent = Item{Absent: true}
+const absent = "absent"
 
-func item(json string) Item { return Item{JSON: []byte(json)} }
+func item(kind, json string) Item {
+	if json == absent || json == "" {
+		return Item{Absent: json == absent}
+	}
+	return Item{Fields: Parse(kind, []byte(json))}
+}
 
 // states has states of each kind, with all that can tell two apart.
-var states = map[string][]Item{
+var states = map[string][]string{
 	KindUserStatus: {
-		absent, item(`{}`), item(`{"status":"active"}`), item(`{"status":"ACTIVE","roles":["r"]}`),
-		item(`{"status":"trial","roles":["r","other"]}`), item(`{"status":"gone","roles":["r"]}`),
-		item(`{"status":"active","roles":["r"],"account":"a"}`), item(`{"status":"gone","account":"a"}`),
-		item(`{"status":"active","roles":["r"],"account":"b"}`),
-		item(`{"status":"active","roles":["r"],"account":[]}`),
+		absent, `{}`, `{"status":"active"}`, `{"status":"ACTIVE","roles":["r"]}`,
+		`{"status":"trial","roles":["r","other"]}`, `{"status":"gone","roles":["r"]}`,
+		`{"status":"active","roles":["r"],"account":"a"}`, `{"status":"gone","account":"a"}`,
+		`{"status":"active","roles":["r"],"account":"b"}`,
+		`{"status":"active","roles":["r"],"account":[]}`,
 	},
 	KindRole: grants,
 	KindPlan: grants,
 	KindCreditConfig: {
-		absent, item(`{}`), item(`{"cost":0}`), item(`{"cost":-1}`), item(`{"cost":"1.0"}`),
-		item(`{"cost":5}`), item(`{"cost":1e2}`),
+		absent, `{}`, `{"cost":0}`, `{"cost":-1}`, `{"cost":"1.0"}`,
+		`{"cost":5}`, `{"cost":1e2}`,
 	},
 	KindCreditBalance: {
-		absent, item(`{}`), item(`{"availableCredits":-2}`), item(`{"availableCredits":0}`),
-		item(`{"availableCredits":"5"}`), item(`{"availableCredits":1,"unlimited":true}`),
-		item(`{"unlimited":true}`), item(`{"availableCredits":100,"unlimited":false}`),
+		absent, `{}`, `{"availableCredits":-2}`, `{"availableCredits":0}`,
+		`{"availableCredits":"5"}`, `{"availableCredits":1,"unlimited":true}`,
+		`{"unlimited":true}`, `{"availableCredits":100,"unlimited":false}`,
 	},
 }
 
-var grants = []Item{
-	absent, item(`{}`), item(`{"permissions":null}`), item(`{"permissions":["a"]}`),
-	item(`{"permissions":["a*"]}`), item(`{"permissions":["a**"]}`), item(`{"permissions":["*"]}`),
-	item(`{"permissions":["ab","b"]}`), item(`{"permissions":["*"],"except":["a"]}`),
-	item(`{"permissions":["*"],"except":["a","b"]}`), item(`{"permissions":["*"],"except":1}`),
+var grants = []string{
+	absent, `{}`, `{"permissions":null}`, `{"permissions":["a"]}`,
+	`{"permissions":["a*"]}`, `{"permissions":["a**"]}`, `{"permissions":["*"]}`,
+	`{"permissions":["ab","b"]}`, `{"permissions":["*"],"except":["a"]}`,
+	`{"permissions":["*"],"except":["a","b"]}`, `{"permissions":["*"],"except":1}`,
+	`{"permissions":["*"],"except":["A*"]}`, `{"permissions":["*"],"except":["*b"]}`,
+	`{"permissions":["*"],"except":["x *b"]}`, `{"permissions":["a*","b"],"except":["a, b"]}`,
 }
 
 // No request gets a yes from a state that does not widen, unless the earlier state gives one too.
 func TestStateThatDoesNotWidenAllowsNothingNew(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	pick := func(kind string) Item { return states[kind][random.IntN(len(states[kind]))] }
+	pick := func(kind string) Item {
+		return item(kind, states[kind][random.IntN(len(states[kind]))])
+	}
 	yeses := 0
 	for range 200_000 {
 		s := Settings{Active: []string{"active", "trial"}, Options: Options{
@@ -50,15 +59,15 @@ func TestStateThatDoesNotWidenAllowsNothingNew(t *testing.T) {
 		}}
 		q := Question{
 			Type: Type(random.IntN(4)), User: "u", Tenant: "t",
-			Operation: []string{"a", "ab", "a*", "b"}[random.IntN(4)],
+			Operation: []string{"a", "ab", "a*", "b", "a b"}[random.IntN(5)],
 		}
 		world := map[Input]Item{}
 		allows := func() bool {
-			isAllowed, _ := Allows(&q, s, func(in Input, _ bool) (Document, bool, error) {
+			isAllowed, _ := Allows(&q, s, func(in Input, _ bool) (Fields, bool, error) {
 				if _, isKnown := world[in]; !isKnown {
 					world[in] = pick(in.Kind)
 				}
-				return world[in].document(), !world[in].Absent, nil
+				return world[in].Fields, !world[in].Absent, nil
 			})
 			return isAllowed
 		}
@@ -74,7 +83,7 @@ func TestStateThatDoesNotWidenAllowsNothingNew(t *testing.T) {
 				yeses++
 				world[in] = before
 				if !allows() {
-					t.Fatalf("%+v, %+v: %s allows what %s does not", s, q, after.JSON, before.JSON)
+					t.Fatalf("%+v, %+v: %q allows what %q does not", s, q, after.Fields, before.Fields)
 				}
 				world[in] = after
 			}
@@ -101,7 +110,7 @@ func TestUsualRevocationsDoNotWiden(t *testing.T) {
 		{KindCreditBalance, `{"availableCredits":10}`, `{"availableCredits":9.5}`},
 		{KindCreditBalance, `{"unlimited":true}`, `{"availableCredits":1000}`},
 	} {
-		if s.Widens(tt.kind, item(tt.before), item(tt.after)) {
+		if s.Widens(tt.kind, item(tt.kind, tt.before), item(tt.kind, tt.after)) {
 			t.Errorf("%s widens %s", tt.after, tt.before)
 		}
 	}

@@ -66,10 +66,10 @@ func (d *Dispatcher) ReadInput(ctx context.Context, k request.Key, b Bounds,
 	return res, nil
 }
 
-// AwaitVerdict finishes a question that was sent to the owners. The error is the owner's, or one of
-// [peers.Peers.Get].
-func AwaitVerdict(ctx context.Context, sent Sent,
-	b Bounds) (_ *tenantryv1.PeerVerdict, c CombinedFreshness, _ error) {
+// AwaitVerdicts finishes a question that was sent to the owners, with a verdict for each operation.
+// The error is the owner's, or one of [peers.Peers.Get].
+func AwaitVerdicts(ctx context.Context, sent Sent,
+	b Bounds) (_ []*tenantryv1.PeerVerdict, c CombinedFreshness, _ error) {
 	a, err := sent.await(ctx)
 	if err != nil {
 		return nil, c, err
@@ -81,7 +81,7 @@ func AwaitVerdict(ctx context.Context, sent Sent,
 	if err := checkCurrent(f, b); err != nil {
 		return nil, c, err
 	}
-	return a.Verdict, CombinedFreshness{
+	return a.Verdicts, CombinedFreshness{
 		State: cache.State(f.GetState() - 1), Source: cache.Source(f.GetSource() - 1),
 		Age: localAge(f.GetAge().AsDuration(), a.Took, b), Node: a.Node, epoch: a.Epoch,
 		token: f.GetToken(), isCurrent: f.GetCurrent(), StandsIn: a.StandsIn, IsSettled: a.IsSettled,
@@ -120,11 +120,12 @@ type CombinedFreshness struct {
 }
 
 // Combine counts the inputs of a decision as answers, and returns their freshness. It ignores
-// those with an error. There are at most maxKeyStates.
-func (d *Dispatcher) Combine(inputs []Input, withToken bool) (c CombinedFreshness) {
+// those with an error. The token covers the first inputs, up to a number. A client's token may
+// cover [MaxKeyStates].
+func (d *Dispatcher) Combine(inputs []Input, tokenStates int) (c CombinedFreshness) {
 	d.answers.countForAudit()
-	if withToken {
-		c.token = d.tokenOf(inputs)
+	if tokenStates > 0 {
+		c.token = d.tokenOf(inputs[:min(len(inputs), tokenStates)])
 	}
 	hasDispute := false
 	for i := range inputs {
@@ -169,15 +170,6 @@ func (c *CombinedFreshness) add(state cache.State, source cache.Source, age time
 		c.Source = source
 	}
 	c.State, c.Age = max(c.State, state), max(c.Age, age)
-}
-
-// Include makes c cover another answer too. It takes no token from it.
-func (c *CombinedFreshness) Include(other *CombinedFreshness) {
-	c.add(other.State, other.Source, other.Age)
-	c.isCurrent = other.isCurrent
-	if other.Node != "" {
-		c.Node, c.epoch = other.Node, other.epoch
-	}
 }
 
 // ToProto returns the message. It has no version.

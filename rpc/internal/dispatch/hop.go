@@ -75,7 +75,7 @@ func (f *finder) addEntry(ctx context.Context, hop *Hop, k request.Key, b Bounds
 	return f.add(ctx, hop, read, b)
 }
 
-// AddQuestion adds a question to a hop. [AwaitVerdict] finishes it.
+// AddQuestion adds a question to a hop. [AwaitVerdicts] finishes it.
 func (d *Dispatcher) AddQuestion(ctx context.Context, hop *Hop, tenant string,
 	q *tenantryv1.PeerQuestion, b Bounds) Sent {
 	read := &tenantryv1.PeerRead{Tenant: tenant, Question: q}

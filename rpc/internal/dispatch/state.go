@@ -31,12 +31,17 @@ func (r *Result) OwnerState() State {
 	return State{r.Remote.state}
 }
 
-// States returns the states of the inputs of a decision.
-func (c *CombinedFreshness) States() []State {
-	t, _ := decodeToken(c.token) // an invalid token has no states
-	states := make([]State, len(t.states))
-	for i, s := range t.states {
-		states[i] = State{s}
+// States returns the states of the inputs of a decision. A batch may have more than the header of a
+// token can count, so it reads them to the end.
+func (c *CombinedFreshness) States() (states []State) {
+	rest := c.token[min(len(c.token), tokenHeader):]
+	for len(rest) > 0 {
+		var s State
+		var err error
+		if rest, err = s.of.decode(rest); err != nil {
+			return nil
+		}
+		states = append(states, s)
 	}
 	return states
 }

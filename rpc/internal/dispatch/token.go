@@ -13,7 +13,7 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
-// A token has the states of up to maxKeyStates entries. A client that sends it with its next
+// A token has the states of up to MaxKeyStates entries. A client that sends it with its next
 // read gets no older values. The layout in bytes, with big-endian numbers:
 //
 //	format (1) | states (1) | each: flags (1) process (8) entry (8) asOf (8) lag (4) [version (8)]
@@ -28,8 +28,8 @@ const (
 	tokenFormat     = 2
 	tokenHeader     = 1 + 1
 	maxKeyStateSize = 1 + 8 + 8 + 8 + 4 + 8
-	// maxKeyStates is the largest number of entries in a combined answer.
-	maxKeyStates = decision.MaxRoles + 4
+	// MaxKeyStates is the largest number of entries in the answer to one operation.
+	MaxKeyStates = decision.MaxRoles + 4
 	// singleToken is the longest token of one entry.
 	singleToken = tokenHeader + maxKeyStateSize
 
@@ -70,7 +70,7 @@ func newProcessID() uint64 {
 	return binary.BigEndian.Uint64(b[:])
 }
 
-// appendToken appends a token with up to maxKeyStates states.
+// appendToken appends a token with up to MaxKeyStates states.
 func appendToken(b []byte, states ...keyState) []byte {
 	b = append(b, tokenFormat, byte(len(states)))
 	for i := range states {
@@ -120,7 +120,7 @@ func decodeToken(b []byte) (t token, err error) {
 	}
 	n := int(b[1])
 	b = b[tokenHeader:]
-	if n < 1 || n > maxKeyStates || len(b) > n*maxKeyStateSize {
+	if n < 1 || n > MaxKeyStates || len(b) > n*maxKeyStateSize {
 		return token{}, errInvalidToken
 	}
 	t.states = make([]keyState, n)

@@ -77,7 +77,7 @@ func TestTokenFromTheFutureIsInvalid(t *testing.T) {
 
 func TestTokenRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		parts := rapid.SliceOfN(rapid.Custom(drawState), 1, maxKeyStates).Draw(t, "parts")
+		parts := rapid.SliceOfN(rapid.Custom(drawState), 1, MaxKeyStates).Draw(t, "parts")
 		b := appendToken(nil, parts...)
 		if len(b) > tokenHeader+len(parts)*maxKeyStateSize {
 			t.Fatalf("%d bytes", len(b))

@@ -18,11 +18,9 @@ const (
 	rewaitWithin = time.Second
 )
 
-// untilAgreed runs an attempt. If a verdict depends on a side, it waits briefly for agreement, and
-// then runs another one. It waits again if an event has overtaken that agreement. The attempts set
-// the freshness.
-func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
-	freshness *dispatch.CombinedFreshness, run func(*attempt) error) error {
+// untilAgreed makes an attempt. If a verdict depends on a side, it waits briefly for agreement, and
+// then makes another one. It waits again if an event has overtaken that agreement.
+func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool) (Decision, error) {
 	bounds := q.Bounds.WithBothSides()
 	if mayForward && !s.dispatcher.IsLocal(q.Tenant) {
 		bounds = bounds.ForManyReads(new(atomic.Bool))
@@ -31,16 +29,16 @@ func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 	if q.onDemand != nil {
 		source = s.readOnce(q.onDemand, source)
 	}
-	attempts := mending{s, bounds, mayForward, source}
-	last, err := attempts.betweenReloads(ctx, run)
+	all := attempts{s, q, bounds, mayForward, source}
+	last := all.betweenReloads(ctx)
 	if len(last.decisive) == 0 {
-		return err
+		return last.decision, last.err
 	}
 
 	began := time.Now()
 	decidedAt := began
 	decideAgain := func() []dispatch.Input {
-		last, err = attempts.betweenReloads(ctx, run)
+		last = all.betweenReloads(ctx)
 		decidedAt = time.Now()
 		return last.decisive
 	}
@@ -49,7 +47,7 @@ func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 		// Without agreement the last attempt stands. Another would wait again if the tenant has moved.
 		hasAgreed := s.followSides(ctx, *q, mayForward, awaited, decideAgain)
 		if ctx.Err() != nil {
-			return ctx.Err()
+			return Decision{}, ctx.Err()
 		}
 		if !hasAgreed || len(last.decisive) == 0 {
 			break
@@ -59,11 +57,12 @@ func (s *Service) untilAgreed(ctx context.Context, q *Question, mayForward bool,
 			break
 		}
 	}
+	freshness := &last.decision.Freshness
 	freshness.Age += time.Since(decidedAt)
 	if freshness.Source == cache.SourceMemory {
 		freshness.Source = cache.SourceOrigin
 	}
-	return err
+	return last.decision, last.err
 }
 
 // followSides waits for agreement about some inputs, and reports whether there was any. The sides

@@ -37,26 +37,19 @@ func (s *Service) needsSecondTry(q *Question, v *decision.Verdict) bool {
 	return !v.Allowed() && s.confirmsNo(q)
 }
 
-// tryFunc decides once. It asks the owners for inputs only with mayForward.
-type tryFunc func(ctx context.Context, q *Question, mayForward bool) (Decision, error)
-
-// decideHere decides on this node, and confirms a no.
-func (s *Service) decideHere(ctx context.Context, q *Question, mayForward bool) (Decision, error) {
-	return s.confirming(ctx, q, mayForward, s.decideFromReads)
-}
-
-// confirming calls try, and again if its no needs a second try.
-func (s *Service) confirming(ctx context.Context, asked *Question, mayForward bool,
-	try tryFunc) (Decision, error) {
+// decideHere decides on this node, and again if a no needs a second try. It asks the owners for
+// inputs only with mayForward.
+func (s *Service) decideHere(ctx context.Context, asked *Question,
+	mayForward bool) (Decision, error) {
 	if !s.confirmsNo(asked) {
-		return try(ctx, asked, mayForward)
+		return s.decideFromReads(ctx, asked, mayForward)
 	}
 	arrival := asked.Bounds.Arrival()
 	mayPeek := time.Since(arrival) < maxWaitForPeek
 	// The origin reads of the first try count for the second.
 	q := *asked
 	q.onDemand = new(sync.Map)
-	first, err := try(ctx, &q, mayForward)
+	first, err := s.decideFromReads(ctx, &q, mayForward)
 	if err != nil || first.Allowed() {
 		return first, err
 	}
@@ -74,11 +67,11 @@ func (s *Service) confirming(ctx context.Context, asked *Question, mayForward bo
 	ctx, cancel := context.WithTimeout(ctx, patienceWithin(ctx))
 	defer cancel()
 	q.Bounds = q.Bounds.ForConfirmation(arrival)
-	if hasTenant && mayPeek && s.standsWithoutProof(ctx, q, &first, try) {
+	if hasTenant && mayPeek && s.standsWithoutProof(ctx, q, &first) {
 		s.secondTries.no.Inc()
 		return first, nil
 	}
-	second, err := try(ctx, &q, mayForward && !hasTenant)
+	second, err := s.decideFromReads(ctx, &q, mayForward && !hasTenant)
 	switch {
 	case err != nil, second.Freshness.State == cache.Stale: // from a kind without events
 		s.secondTries.failed.Inc()
@@ -102,13 +95,12 @@ func isAboutBalance(reason string) bool {
 
 // standsWithoutProof reports whether no changed row concerns the reasons of a no. It decides again,
 // because the first try may have used an entry in doubt, or one that has changed since.
-func (s *Service) standsWithoutProof(ctx context.Context, q Question, no *Decision,
-	try tryFunc) bool {
+func (s *Service) standsWithoutProof(ctx context.Context, q Question, no *Decision) bool {
 	if !s.dispatcher.RowsUnchanged(ctx, q.Tenant, kindsBehind(no.Reasons)) {
 		return false
 	}
 	q.Bounds = q.Bounds.WithRowsUnchanged()
-	again, err := try(ctx, &q, false)
+	again, err := s.decideFromReads(ctx, &q, false)
 	return err == nil && slices.Equal(again.Reasons, no.Reasons)
 }
 

@@ -29,94 +29,54 @@ func (s *Service) decideFromCopies(q *Question) (d Decision, ok bool) {
 	if r == nil {
 		return d, false
 	}
-	v, inputs, ok := s.verdictOfCopies(q, r, make([]dispatch.Input, 0, usualInputs))
-	if !ok || s.needsSecondTry(q, &v) {
-		return d, false
+	in := s.inputsFrom(r, q)
+	defer in.release()
+	d, err := in.decide()
+	if err != nil || !r.IsValid() || s.needsSecondTry(q, &d.Verdict) {
+		return Decision{}, false
 	}
-	d.Verdict = v
-	d.Freshness = s.unaudited.Combine(inputs, !q.SkipsToken)
+	d.Freshness = in.freshness(s.unaudited)
 	if s.checkAmounts(q, &d) != nil {
 		return Decision{}, false
 	}
-	r.CountHit(1)
+	r.CountHit(len(q.each()))
 	return d, true
 }
 
-// decideManyFromCopies is decideFromCopies for many operations. It reads each copy once.
-func (s *Service) decideManyFromCopies(q Question, operations []string) (all Decisions, ok bool) {
-	r := s.readerFor(&q)
-	if r == nil {
-		return all, false
-	}
-	inputs := make([]dispatch.Input, 0, usualInputs+len(operations))
-	all.Verdicts = make([]decision.Verdict, len(operations))
-	for i, operation := range operations {
-		q.Operation = operation
-		all.Verdicts[i], inputs, ok = s.verdictOfCopies(&q, r, inputs)
-		if !ok {
-			return Decisions{}, false
-		}
-	}
-	if s.needsSecondTry(&q, new(anyOf(all.Verdicts))) {
-		return Decisions{}, false
-	}
-	all.Freshness = s.unaudited.Combine(inputs, false)
-	r.CountHit(len(operations))
-	return all, true
-}
-
-// verdictOfCopies is applyToCopies, and reports whether the copies were enough, and still count.
-func (s *Service) verdictOfCopies(q *Question, r *hot.Reader,
-	inputs []dispatch.Input) (_ decision.Verdict, _ []dispatch.Input, ok bool) {
-	v, inputs, err := s.applyToCopies(q, r, inputs)
-	return v, inputs, err == nil && r.IsValid()
-}
-
-// applyToCopies applies the rules to copies. It appends the inputs that it does not have yet.
-func (s *Service) applyToCopies(q *Question, r *hot.Reader,
-	inputs []dispatch.Input) (decision.Verdict, []dispatch.Input, error) {
-	read := func(k request.Key) (dispatch.Result, error) {
+// inputsFrom returns inputs that are copies.
+func (s *Service) inputsFrom(r *hot.Reader, q *Question) *inputs {
+	in := s.newInputs(q, func(k request.Key) (dispatch.Result, error) {
 		res, ok := r.Read(k)
-		switch {
-		case ok:
-			return res, nil
-		case q.HidesBalance && k.Kind == decision.KindCreditBalance:
-			return res, errNotNeeded // unless the operation has a price
+		if !ok {
+			return res, ErrNotInMemory
 		}
-		return res, ErrNotInMemory
-	}
-	if q.statusFirst {
-		status := s.input(q, read, q.status())
-		inputs = append(inputs, status)
-		if status.Absent {
-			return decision.ForUnknownUser(q.User), inputs, nil
-		}
-	}
-	return s.applyRules(q, s.settings(), inputs, read)
+		return res, nil
+	})
+	in.areCopies = true
+	return in
 }
 
 // inputsByCopies returns the inputs of a question, as far as the copies name them.
 func (s *Service) inputsByCopies(q *Question, r *hot.Reader) (keys []request.Key) {
-	keyOf := func(in decision.Input) request.Key { return s.names.Key(q.key(in.Kind, in.Key)) }
-	lookUp := func(in decision.Input) (decision.Document, bool, error) {
-		res, ok := r.Read(keyOf(in))
+	lookUp := func(in decision.Input) (decision.Fields, bool, error) {
+		res, ok := r.Read(s.keyOf(q, in))
 		if !ok {
-			return decision.Document{}, false, ErrNotInMemory
+			return "", false, ErrNotInMemory
 		}
-		return decision.Document{JSON: res.Value}, !res.Absent, nil
+		return decision.Fields(res.Parsed), !res.Absent, nil
 	}
 	status, isMember, _ := lookUp(q.status())
 	if q.statusFirst && !isMember {
-		return []request.Key{keyOf(q.status())}
+		return []request.Key{s.keyOf(q, q.status())}
 	}
 	options := s.settings().Options
-	inputs := q.AppendInputs(make([]decision.Input, 0, usualInputs), options)
+	inputs := q.AppendInputs(make([]decision.Input, 0, usualInputs), q.each(), options)
 	inputs = append(inputs, q.Dependents(q.status(), status, options)...)
 	skipsBalance := q.SkipsBalance(options, lookUp)
 	for _, in := range inputs {
 		isSkipped := skipsBalance && in.Kind == decision.KindCreditBalance
 		if !isSkipped && request.ValidateKey("key", in.Key) == nil {
-			keys = append(keys, keyOf(in))
+			keys = append(keys, s.keyOf(q, in))
 		}
 	}
 	return keys
@@ -141,21 +101,40 @@ func (s *Service) countForward(q *Question, isYes bool, f *dispatch.CombinedFres
 // answer can overtake the feed, and the caller must not get the older one next.
 func (s *Service) dropContradicted(q *Question, owners *Decision, askedAt time.Time) {
 	s.copies.Raise(q.Tenant, &owners.Freshness)
-	var own decision.Verdict
-	hasVerdict := false
-	if r := s.copies.Reader(q.Tenant, time.Now()); r != nil {
-		own, _, hasVerdict = s.verdictOfCopies(q, r, make([]dispatch.Input, 0, usualInputs))
-	}
-	hasOtherBalance := own.Available != owners.Available && !q.HidesBalance
+	c := s.compareWithCopies(q, owners)
 	switch {
-	case hasVerdict && !agreeButForBalance(&own, &owners.Verdict),
-		q.Bounds.LimitsAge() && (!hasVerdict || hasOtherBalance):
+	case c.hasOtherVerdict, q.Bounds.LimitsAge() && (c.lacksVerdict || c.hasOtherBalance):
 		s.copies.DropOlder(q.Tenant, &owners.Freshness, time.Now())
-	case hasVerdict && hasOtherBalance:
+	case c.hasOtherBalance:
 		// A busy wallet differs in each answer. If the questions that went out for want of its copy
 		// dropped the next one, it would never have any.
 		s.copies.DropOlder(q.Tenant, &owners.Freshness, askedAt)
 	}
+}
+
+// comparison says what holds for any operation, if the copies decide it.
+type comparison struct{ lacksVerdict, hasOtherVerdict, hasOtherBalance bool }
+
+func (s *Service) compareWithCopies(q *Question, owners *Decision) (c comparison) {
+	r := s.copies.Reader(q.Tenant, time.Now())
+	if r == nil {
+		return comparison{lacksVerdict: true}
+	}
+	in := s.inputsFrom(r, q)
+	defer in.release()
+	for i, theirs := range owners.Each() {
+		own, err := in.applyRules(q.each()[i])
+		if err != nil {
+			c.lacksVerdict = true
+			continue
+		}
+		c.hasOtherVerdict = c.hasOtherVerdict || !agreeButForBalance(&own, &theirs)
+		c.hasOtherBalance = c.hasOtherBalance || (own.Available != theirs.Available && !q.HidesBalance)
+	}
+	if !r.IsValid() {
+		return comparison{lacksVerdict: true}
+	}
+	return c
 }
 
 func agreeButForBalance(a, b *decision.Verdict) bool {

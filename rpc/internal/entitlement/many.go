@@ -2,67 +2,50 @@ package entitlement
 
 import (
 	"context"
-	"time"
 
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
-	"github.com/tenantry/tenantry/rpc/internal/dispatch"
-	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
-// Decisions answers a question for many operations.
-type Decisions struct {
-	// Verdicts are in the order of the operations.
-	Verdicts  []decision.Verdict
-	Freshness dispatch.CombinedFreshness
+// AskMany is [Service.Ask] for a question that checks roles, with some operations in place of its
+// own. [Decision.Each] has their verdicts. It reads each input once, so all of them agree on the
+// user and the balance. The error of one is the error of all.
+func (s *Service) AskMany(ctx context.Context, q Question, operations []string) (Decision, error) {
+	q.isBatch, q.operations, q.SkipsToken = true, operations, true
+	return s.Ask(ctx, &q)
 }
 
-// AskMany admits and decides a question that checks roles for each operation, in place of its own.
-// It reads each input once, so all verdicts agree on the user and the balance. The error of one is
-// the error of all. It records each answer.
-func (s *Service) AskMany(ctx context.Context, q Question, operations []string) (Decisions, error) {
-	all, err := s.answerMany(ctx, q, operations)
-	s.recordMany(ctx, q, operations, &all, err)
-	return all, err
-}
-
-func (s *Service) answerMany(ctx context.Context, q Question,
-	operations []string) (all Decisions, err error) {
-	if err := s.admitMany(ctx, q, operations); err != nil {
-		return all, err
+// each returns the operations.
+func (q *Question) each() []string {
+	if q.isBatch {
+		return q.operations
 	}
-	isForOwners := s.dispatcher.Forwards(ctx, q.Tenant)
-	if isForOwners {
-		if all, ok := s.decideManyFromCopies(q, operations); ok {
-			return all, nil
+	return []string{q.Operation}
+}
+
+// Each returns the verdicts, in the order of the operations.
+func (d *Decision) Each() []decision.Verdict {
+	if d.batch != nil {
+		return d.batch
+	}
+	return []decision.Verdict{d.Verdict}
+}
+
+// collect sets the verdict of each operation of a question.
+func (d *Decision) collect(q *Question,
+	verdictOf func(i int) (decision.Verdict, error)) (err error) {
+	if !q.isBatch {
+		d.Verdict, err = verdictOf(0)
+		return err
+	}
+	d.batch = make([]decision.Verdict, len(q.operations))
+	for i := range d.batch {
+		if d.batch[i], err = verdictOf(i); err != nil {
+			return err
 		}
 	}
-	ctx, cancel := s.WithDeadline(ctx, time.Now())
-	defer cancel()
-	d, err := s.confirming(ctx, &q, !request.IsForwarded(ctx), s.tryMany(operations))
-	if err != nil {
-		return Decisions{}, explainLate(ctx, err)
-	}
-	all = Decisions{d.batch, d.Freshness}
-	if isForOwners {
-		s.countForward(&q, d.Allowed(), &d.Freshness)
-	}
-	return all, q.refuseStale(&all.Freshness, all.Verdicts...)
-}
-
-// tryMany returns a function that decides a whole batch. [anyOf] gives its verdict.
-func (s *Service) tryMany(operations []string) tryFunc {
-	return func(ctx context.Context, q *Question, mayForward bool) (d Decision, err error) {
-		err = s.untilAgreed(ctx, q, mayForward, &d.Freshness, func(a *attempt) error {
-			all, err := s.decideMany(ctx, *q, operations, a)
-			d = Decision{
-				Verdict: anyOf(all.Verdicts), Freshness: all.Freshness,
-				isDisputed: len(a.decisive) > 0, batch: all.Verdicts,
-			}
-			return err
-		})
-		return d, err
-	}
+	d.Verdict = anyOf(d.batch)
+	return nil
 }
 
 // anyOf returns a yes if a batch has one, and otherwise a no with all its reasons. A page nearly
@@ -75,60 +58,6 @@ func anyOf(verdicts []decision.Verdict) (v decision.Verdict) {
 		v.Reasons = append(v.Reasons, verdicts[i].Reasons...)
 	}
 	return v
-}
-
-func (s *Service) decideMany(ctx context.Context, q Question, operations []string,
-	a *attempt) (all Decisions, err error) {
-	settings := s.settings()
-	known := s.readAhead(ctx, q, settings.Options, operations, a.read)
-	if err := ctx.Err(); err != nil {
-		return all, err
-	}
-	decide := func(read readInput) (Decision, error) {
-		return s.decide(&q, settings, make([]dispatch.Input, 0, usualInputs), read)
-	}
-	all.Verdicts = make([]decision.Verdict, len(operations))
-	for i, operation := range operations {
-		q.Operation = operation
-		d, err := a.weigh(known, decide)
-		if err != nil {
-			return Decisions{}, err
-		}
-		all.Verdicts[i] = d.Verdict
-		all.Freshness.Include(&d.Freshness)
-	}
-	return all, nil
-}
-
-func (s *Service) admitMany(ctx context.Context, q Question, operations []string) error {
-	if problem := decision.OperationsProblem(operations); problem != "" {
-		return request.InvalidField("operations", problem)
-	}
-	q.Operation = operations[0]
-	if err := q.Validate(); err != nil {
-		return err
-	}
-	return s.dispatcher.Admit(ctx, q.Tenant, len(operations))
-}
-
-// readAhead reads the inputs of all operations, and returns a function that finds them. It is
-// not safe for concurrent use.
-func (s *Service) readAhead(ctx context.Context, q Question, o decision.Options,
-	operations []string, read readInput) readInput {
-	inputs := s.readAll(ctx, &q, o, q.InputsOfAll(operations, o), read)
-	known := make(map[request.Key]*dispatch.Input, len(inputs))
-	for i := range inputs {
-		known[inputs[i].Key] = &inputs[i]
-	}
-	return func(k request.Key) (dispatch.Result, error) {
-		in := known[k]
-		if in == nil { // the origin's side of a dispute names it, or a reload has changed its spelling
-			in = &dispatch.Input{Key: k}
-			in.Result, in.Err = read(k)
-			known[k] = in
-		}
-		return in.Result, in.Err
-	}
 }
 
 // AuthorizeMany implements DecisionService.
@@ -146,7 +75,8 @@ func (s *Service) AuthorizeMany(ctx context.Context,
 	res := &tenantryv1.AuthorizeManyResponse{
 		Freshness: all.Freshness.ToProto(s.dispatcher), Rules: decision.Rules,
 	}
-	for i, v := range all.Verdicts {
+	res.Freshness.Token = nil // that of an owner is for this node alone
+	for i, v := range all.Each() {
 		res.Results = append(res.Results, &tenantryv1.AuthorizeManyResult{
 			Operation: req.GetOperations()[i], Allowed: v.Allowed(), Reasons: v.Reasons,
 			CreditCost: v.Cost, AvailableCredits: v.Available, Role: v.Role, Roles: v.Roles,

@@ -40,18 +40,16 @@ func (s *Service) EnforceMembership(ctx context.Context, q *Question) (Decision,
 	return d, s.dispatcher.Admit(ctx, q.Tenant, 1)
 }
 
-// refuseStranger returns the no for a stranger, if the question asks for the status first. Without
-// a no and an error, the decision goes on.
-func (s *Service) refuseStranger(q *Question, read readInput) (d Decision, ok bool, _ error) {
-	if !q.statusFirst {
-		return d, false, nil
-	}
-	status := s.input(q, read, q.status())
+// refuseStranger returns the no for a stranger, and activates no tenant. Without a no and an error,
+// the decision goes on.
+func (s *Service) refuseStranger(ctx context.Context, q *Question) (d Decision, ok bool, _ error) {
+	status := dispatch.Input{Key: s.keyOf(q, q.status())}
+	status.Result, status.Err = s.readPassively(ctx, q, status.Key)
 	if status.Err != nil || !status.Absent {
 		return d, false, status.Err
 	}
 	d.Verdict = decision.ForUnknownUser(q.User)
-	d.Freshness = s.dispatcher.Combine([]dispatch.Input{status}, !q.SkipsToken)
+	d.Freshness = s.dispatcher.Combine([]dispatch.Input{status}, q.tokenStates())
 	return d, true, nil
 }
 
@@ -60,31 +58,29 @@ func (s *Service) mayBeInvented(q *Question) bool {
 	return q.statusFirst && !s.dispatcher.IsActive(q.Tenant)
 }
 
-// passiveReader returns a function that reads a user's status, and activates no tenant.
-func (s *Service) passiveReader(ctx context.Context, q *Question) readInput {
-	bounds := q.Bounds.WithBothSides()
-	read := s.reader(ctx, bounds.WithoutActivation(), false)
+// readPassively reads a user's status, and activates no tenant.
+func (s *Service) readPassively(ctx context.Context, q *Question,
+	k request.Key) (dispatch.Result, error) {
 	var notBefore time.Time
 	if q.Bounds.ShowsEverything() || s.confirmsNo(q) { // the user may just have been invited
 		notBefore = time.Now()
 	}
-	return func(k request.Key) (dispatch.Result, error) {
-		leave, err := s.strangers.turns.Begin().Enter(ctx, k.Key)
-		if err != nil {
-			return dispatch.Result{}, err
-		}
-		defer leave()
-		if res, ok := s.strangers.recall(k, notBefore); ok {
-			return res, nil
-		}
-		began := time.Now()
-		res, err := read(k)
-		if err == nil && res.Absent && !s.dispatcher.KeepsNothing() {
-			now := time.Now()
-			s.strangers.remember(k, &res, now.Add(-max(res.Age, now.Sub(began))))
-		}
-		return res, err
+	leave, err := s.strangers.turns.Begin().Enter(ctx, k.Key)
+	if err != nil {
+		return dispatch.Result{}, err
 	}
+	defer leave()
+	if res, ok := s.strangers.recall(k, notBefore); ok {
+		return res, nil
+	}
+
+	began, bounds := time.Now(), q.Bounds.WithBothSides()
+	res, err := s.reader(ctx, bounds.WithoutActivation(), false)(k)
+	if err == nil && res.Absent && !s.dispatcher.KeepsNothing() {
+		now := time.Now()
+		s.strangers.remember(k, &res, now.Add(-max(res.Age, now.Sub(began))))
+	}
+	return res, err
 }
 
 const (

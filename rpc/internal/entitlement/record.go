@@ -12,9 +12,29 @@ import (
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
-// Record counts and logs the final answer to a question. [Service.Ask] and [Service.AskMany] call
-// it themselves. A price has no user, so it is no decision.
+// Record counts and logs the final answer to each operation of a question. [Service.Ask] calls it
+// itself. A batch of an invalid length gets one record.
 func (s *Service) Record(ctx context.Context, q *Question, d *Decision, err error) {
+	if !q.isBatch {
+		s.record(ctx, q, d, err)
+		return
+	}
+	operations := q.operations
+	if len(operations) == 0 || len(operations) > decision.MaxOperations {
+		operations = []string{""}
+	}
+	one, answer := *q, Decision{Freshness: d.Freshness}
+	for i, operation := range operations {
+		one.Operation = operation
+		if d.batch != nil { // a refused STALE yes has them too
+			answer.Verdict = d.batch[i]
+		}
+		s.record(ctx, &one, &answer, err)
+	}
+}
+
+// record records one operation. A price has no user, so it is no decision.
+func (s *Service) record(ctx context.Context, q *Question, d *Decision, err error) {
 	if q.Type == decision.Price {
 		return
 	}
@@ -58,22 +78,6 @@ func (s *Service) RecordWithoutInputs(ctx context.Context, q *Question, reasons 
 		r.Reasons = reasons
 		return r
 	})
-}
-
-// recordMany records each operation. A list of an invalid length gets one record.
-func (s *Service) recordMany(ctx context.Context, q Question, operations []string, all *Decisions,
-	err error) {
-	if len(operations) == 0 || len(operations) > decision.MaxOperations {
-		operations = []string{""}
-	}
-	d := Decision{Freshness: all.Freshness}
-	for i, operation := range operations {
-		q.Operation = operation
-		if all.Verdicts != nil { // a refused STALE yes has them too
-			d.Verdict = all.Verdicts[i]
-		}
-		s.Record(ctx, &q, &d, err)
-	}
 }
 
 func outcomeOf(reasons []string) string {

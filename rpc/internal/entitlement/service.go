@@ -2,6 +2,7 @@ package entitlement
 
 import (
 	"context"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -23,6 +24,7 @@ type Service struct {
 	secondTries secondTries
 	mends       prometheus.Counter
 	log         *Log
+	idleInputs  sync.Pool
 
 	copies *hot.Store
 	// unaudited counts the answers from copies. Their owners audit them.

@@ -8,13 +8,13 @@ import (
 	"github.com/tenantry/tenantry/cache"
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/decision"
-	"github.com/tenantry/tenantry/rpc/internal/dispatch"
 	"github.com/tenantry/tenantry/rpc/internal/request"
 )
 
 // refuseStale returns the error for a STALE yes, unless the question accepts its age. Only the node
 // that the client has called refuses. Between nodes, a STALE yes is compared with other answers.
-func (q *Question) refuseStale(f *dispatch.CombinedFreshness, verdicts ...decision.Verdict) error {
+func (q *Question) refuseStale(d *Decision) error {
+	f, verdicts := &d.Freshness, d.Each()
 	if f.State != cache.Stale || q.Type == decision.Price { // a price has no user to allow
 		return nil
 	}

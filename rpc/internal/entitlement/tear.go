@@ -27,44 +27,53 @@ type tear struct {
 	target cache.Span // has the latest start among them
 }
 
-// findTears returns nothing unless a verdict is a torn yes.
-func (s *Service) findTears(q *Question, settings decision.Settings, v *decision.Verdict,
-	inputs []dispatch.Input, read readInput) []tear {
+// findTears returns nothing unless the last run of the rules has given a torn yes. The user's other
+// roles add nothing to a yes.
+func (in *inputs) findTears(operation, role string) []tear {
 	var latest tear
-	for i := range inputs {
-		in := &inputs[i]
-		if in.Err == nil && (in.StandsIn || in.State == cache.Stale) { // it promises nothing
+	for _, place := range in.used {
+		e := &in.entries[place]
+		if e.StandsIn || e.State == cache.Stale { // it promises nothing
 			return nil
 		}
-		latest.reach(in.Span)
+		latest.reach(e.Span)
 	}
 	isWhole := true // nearly all decisions need no comparison of pairs
-	for i := range inputs {
-		isWhole = isWhole && (inputs[i].Reaches(&latest.target) || inputs[i].Span == cache.Span{})
+	for _, place := range in.used {
+		e := &in.entries[place]
+		isWhole = isWhole && (e.Reaches(&latest.target) || e.Span == cache.Span{})
 	}
-	if isWhole || !v.Allowed() || s.dispatcher.KeepsNothing() {
+	if isWhole || in.areCopies || in.service.dispatcher.KeepsNothing() {
 		return nil
 	}
-	tears := s.compareSpans(q, v, inputs)
-	if len(tears) > 0 && s.heldEarlier(q, settings, inputs, read) {
+	tears := in.compareSpans(role)
+	if len(tears) > 0 && in.heldEarlier(operation) {
 		return nil
 	}
 	return tears
 }
 
-// compareSpans compares the inputs that a yes rests on. The user's other roles add nothing to it.
-func (s *Service) compareSpans(q *Question, yes *decision.Verdict,
-	inputs []dispatch.Input) (tears []tear) {
-	role := s.names.Key(q.key(decision.KindRole, yes.Role))
-	matters := func(in *dispatch.Input) bool {
-		isOtherRole := in.Key.Kind == decision.KindRole && in.Key != role
-		return in.Err == nil && in.Span != cache.Span{} && !isOtherRole
+// compareSpans compares the inputs that the yes of the last run rests on.
+func (in *inputs) compareSpans(role string) (tears []tear) {
+	permitting := in.service.names.Item(decision.KindRole, role)
+	var keys []request.Key
+	var spans []cache.Span
+	for _, place := range in.used {
+		e := &in.entries[place]
+		span := e.Span
+		if in.notes[place].isEarlier && e.Earlier != nil {
+			span.Since, span.Settles = 0, 0
+		}
+		isOtherRole := e.Key.Kind == decision.KindRole && e.Key.Key != permitting
+		if span != (cache.Span{}) && !isOtherRole {
+			keys, spans = append(keys, e.Key), append(spans, span)
+		}
 	}
-	for i := range inputs {
-		in, t := &inputs[i], tear{key: inputs[i].Key}
-		for j := range inputs {
-			if other := &inputs[j]; i != j && matters(in) && matters(other) && !in.Reaches(&other.Span) {
-				t.reach(other.Span)
+	for i := range spans {
+		t := tear{key: keys[i]}
+		for j := range spans {
+			if i != j && !spans[i].Reaches(&spans[j]) {
+				t.reach(spans[j])
 			}
 		}
 		if t.target.Since != 0 {
@@ -81,72 +90,58 @@ func (t *tear) reach(other cache.Span) {
 
 // heldEarlier reports whether the states before the latest grants give a whole yes too. So a role's
 // new permission costs its other permissions no read.
-func (s *Service) heldEarlier(q *Question, settings decision.Settings, inputs []dispatch.Input,
-	read readInput) bool {
-	if !slices.ContainsFunc(inputs, func(in dispatch.Input) bool { return in.Earlier != nil }) {
+func (in *inputs) heldEarlier(operation string) bool {
+	if !slices.ContainsFunc(in.used, func(place int) bool { return in.entries[place].Earlier != nil }) {
 		return false
 	}
-	earlier := slices.Clone(inputs)
-	for i := range earlier {
-		if in := &earlier[i]; in.Earlier != nil {
-			in.Value, in.Absent = in.Earlier.Value, in.Earlier.Absent
-			in.Since, in.Settles = 0, 0
-		}
+	for _, place := range in.used {
+		in.notes[place].isEarlier = true
 	}
-	v, earlier, err := s.applyRules(q, settings, earlier, read)
-	isFresh := !slices.ContainsFunc(earlier[len(inputs):], // an earlier role of the user
-		func(in dispatch.Input) bool { return in.State != cache.Fresh })
-	return err == nil && v.Allowed() && isFresh && len(s.compareSpans(q, &v, earlier)) == 0
+	defer func() {
+		for i := range in.notes {
+			in.notes[i].isEarlier = false
+		}
+	}()
+	v, err := in.applyRules(operation)
+	isFresh := !slices.ContainsFunc(in.used, func(place int) bool {
+		isNew := !in.notes[place].isEarlier // an earlier role of the user
+		return isNew && in.entries[place].State != cache.Fresh
+	})
+	return err == nil && v.Allowed() && isFresh && len(in.compareSpans(v.Role)) == 0
 }
 
-// mending repeats the attempts of a request until no yes is torn.
-type mending struct {
-	*Service
-
-	bounds     dispatch.Bounds
-	mayForward bool
-	source     readInput
-}
-
-// run runs an attempt, and more while it has tears. They keep the readings of the first one, or the
-// inputs would never catch up with each other at a node that keeps no entries.
-func (m *mending) run(ctx context.Context, run func(*attempt) error) (*attempt, error) {
-	a := &attempt{source: m.source}
-	err := run(a)
-	for mends := 0; err == nil && len(a.tears) > 0; mends++ {
+// untilWhole makes an attempt, and more while it has tears. They keep the readings of the first
+// one, or the inputs would never catch up with each other at a node that keeps no entries.
+func (m *attempts) untilWhole(ctx context.Context) *attempt {
+	a := m.try(ctx, m.source)
+	for mends := 0; a.err == nil && len(a.tears) > 0; mends++ {
 		if mends == maxMends {
-			return a, cache.ErrBehind
+			a.decision, a.err = Decision{}, cache.ErrBehind
+			return a
 		}
-		a = &attempt{source: m.mend(ctx, a)}
-		if err = ctx.Err(); err == nil {
-			m.mends.Inc()
-			err = run(a)
-		}
+		m.mends.Inc()
+		a = m.try(ctx, m.mend(ctx, a))
 	}
-	return a, err
+	return a
 }
 
 // mend reads the inputs with a tear again. It returns a source that knows all inputs of the
 // attempt.
-func (m *mending) mend(ctx context.Context, a *attempt) readInput {
-	known := make(map[request.Key]*dispatch.Input, len(a.inputs))
-	for i := range a.inputs {
-		known[a.inputs[i].Key] = &a.inputs[i]
-	}
+func (m *attempts) mend(ctx context.Context, a *attempt) readInput {
 	merged := make(map[request.Key]tear)
 	for _, t := range a.tears {
 		t.reach(merged[t.key].target)
 		merged[t.key] = t
 	}
 	tears := slices.Collect(maps.Values(merged))
-	dispatch.Parallel(ctx, tears[0].key.Tenant, len(tears), func(i int) {
-		in := known[tears[i].key]
-		defer request.Recover(func(panicked error) { in.Err = panicked })
-		in.Result, in.Err = m.dispatcher.Extend(ctx, in, tears[i].target, m.bounds, m.mayForward)
+	dispatch.Parallel(ctx, m.question.Tenant, len(tears), func(i int) {
+		e := &a.entries[a.find(tears[i].key)]
+		defer request.Recover(func(panicked error) { e.Err = panicked })
+		e.Result, e.Err = m.dispatcher.Extend(ctx, e, tears[i].target, m.bounds, m.mayForward)
 	})
 	return func(k request.Key) (dispatch.Result, error) {
-		if in := known[k]; in != nil {
-			return in.Result, in.Err
+		if place := a.find(k); place >= 0 {
+			return a.entries[place].Result, a.entries[place].Err
 		}
 		return m.source(k)
 	}

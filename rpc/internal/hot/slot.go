@@ -10,7 +10,7 @@ import (
 )
 
 // slotBytes is about the memory of a slot and its copy, besides the key and the value.
-const slotBytes = 640
+const slotBytes = 656
 
 // slot is the place for the copy of an entry that a caller has needed. It outlasts its copies, so
 // that a change can bring the next one. A busy wallet changes during each read, and could get a

@@ -89,8 +89,11 @@ func (t *Tenant) set(s *slot, e *entry) {
 	if e.isInput && s.name.Kind != decision.KindCreditBalance {
 		t.newInputs.Add(1)
 	}
+	if e.isInput && !e.Absent {
+		e.Parsed = string(decision.Parse(s.name.Kind, e.Value))
+	}
 	s.copy.Store(e)
-	t.resize(s, cap(e.Value))
+	t.resize(s, cap(e.Value)+len(e.Parsed))
 	t.pools[rankOf(s, e)].take(s)
 	t.store.fit(t)
 }

@@ -1,6 +1,9 @@
 package packed
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
 // List is the result of calls of [Append]. Each text follows its length. The zero value is empty.
 type List string
@@ -28,4 +31,13 @@ func (l List) All(yield func(string) bool) {
 			return
 		}
 	}
+}
+
+// Texts returns the texts in order, or nil.
+func (l List) Texts() []string {
+	count := 0
+	for range l.All {
+		count++
+	}
+	return slices.AppendSeq(slices.Grow([]string(nil), count), l.All)
 }

@@ -91,7 +91,7 @@ func (h *Handler) authorizeMany(ctx context.Context, r *http.Request,
 		Role      string   `json:"role,omitempty"`
 	}
 	results := make([]result, len(operations))
-	for i, v := range all.Verdicts {
+	for i, v := range all.Each() {
 		results[i] = result{operations[i], v.Allowed(), append([]string{}, v.Reasons...), v.Role}
 	}
 	return combined(&all.Freshness, map[string]any{"results": results})

@@ -37,7 +37,7 @@ func decisionMutations() []mutation {
 		},
 		{
 			"inner-star", "Decisions: each star in an exception stands for any text",
-			[]edit{skip("rpc/internal/decision/except.go", "hasStar = true")},
+			[]edit{never("rpc/internal/decision/except.go", `strings.Contains(stem(pattern), "*")`)},
 			unitTest{"rpc/internal/decision", "TestExceptionsMatchLikeARegularExpression"},
 		},
 		{
@@ -47,8 +47,18 @@ func decisionMutations() []mutation {
 		},
 		{
 			"joined-exceptions", "Decisions: each of several exceptions in one text counts",
-			[]edit{always("rpc/internal/decision/except.go", "isOneWord(exception)")},
+			[]edit{never("rpc/internal/decision/except.go", "part != exception")},
 			unitTest{"rpc/internal/decision", "TestSlipsInAnExceptionNeverAllow"},
+		},
+		{
+			"hidden-star", "Decisions: no permission hides a wildcard that covers it",
+			[]edit{always("rpc/internal/decision/sorted.go", "!covers(kept[len(kept)-1], stem(pattern))")},
+			unitTest{"rpc/internal/decision", "TestSortedFormAgreesWithAScan"},
+		},
+		{
+			"old-parsed-form", "Decisions: a new value gets a new parsed form",
+			[]edit{swap("cache/parsed.go", "old.Has(d.Value, d.Absent)", "old.HasItem()")},
+			unitTest{"cache", "TestParsedFormFollowsItsValue"},
 		},
 		{
 			"exception-copy", "Libraries: an older one decides from no exception",

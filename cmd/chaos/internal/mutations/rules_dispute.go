@@ -5,7 +5,7 @@ func disputeMutations() []mutation {
 	return []mutation{
 		{
 			"both-sides", "C3: in a dispute, a yes needs the origin's side too",
-			[]edit{always("rpc/internal/entitlement/dispute.go", "s.inputs[i].Origin == nil")},
+			[]edit{skip("rpc/internal/entitlement/rules.go", "in.noteSided(place)")},
 			unitTest{"rpc", "TestYesNeedsBothSides"},
 		},
 		{

@@ -70,12 +70,12 @@ func hotMutations() []mutation {
 		},
 		{
 			"hot-unconfirmed-no", "C17: under confirm_no, a no goes to an owner",
-			[]edit{never(hotCopies, "s.needsSecondTry(q, &v)")},
+			[]edit{never(hotCopies, "s.needsSecondTry(q, &d.Verdict)")},
 			inNodes("TestStrictQuestionsGoToAnOwner"),
 		},
 		{
 			"hot-overtaken", "C17: an owner's other verdict drops the copies",
-			[]edit{always(hotCopies, "agreeButForBalance(&own, &owners.Verdict)")},
+			[]edit{always(hotCopies, "agreeButForBalance(&own, &theirs)")},
 			inNodes("TestOwnersVerdictOvertakesTheFeed"),
 		},
 		{
@@ -90,7 +90,7 @@ func hotMutations() []mutation {
 		},
 		{
 			"hot-reload", "C17: no decision mixes copies with the settings after a reload",
-			[]edit{swap(hotCopies, "err == nil && r.IsValid()", "err == nil")},
+			[]edit{swap(hotCopies, "err != nil || !r.IsValid()", "err != nil")},
 			unitTest{"rpc", "TestReloadInTheMiddleOfADecisionFromCopies"},
 		},
 		{

@@ -63,13 +63,17 @@ func retryMutations() []mutation {
 			[]edit{always("rpc/internal/entitlement/decide.go", "first.Grade == retry.Fresh")}, cases,
 		},
 		{
+			"batch-denial", "C18: no owner's batch hides a denial in another's",
+			[]edit{never("rpc/peers/get.go", "r.held.contradicts(&a)")}, cases,
+		},
+		{
 			"twins-grace", "C18: only a FRESH answer replaces a known change",
 			[]edit{never(outcomeFile, "o.ChangedAt.After(other.ChangedAt)")},
 			unitTest{"rpc", "TestForwarderTakesNoGraceForAKnownChange"},
 		},
 		{
 			"hidden-change", "C18: the error of a decision tells of each known change",
-			[]edit{always("rpc/internal/entitlement/dispute.go", "a.changed.IsZero()")},
+			[]edit{always("rpc/internal/entitlement/attempt.go", "a.changed.IsZero()")},
 			unitTest{library, "TestSecondReplicaReplacesAWeakOutcome"},
 		},
 		{

@@ -36,7 +36,7 @@ func grantMutations() []mutation {
 		},
 		{
 			"grant-revokes-at-once", "C4: an event that also grants revokes without a read",
-			[]edit{never("rpc/internal/entitlement/dispute.go", "s.inputs[i].Origin.Earlier")},
+			[]edit{never("rpc/internal/entitlement/dispute.go", "e.Origin.Earlier")},
 			inNodes("TestGrantCases"),
 		},
 	}
@@ -48,7 +48,7 @@ func spanMutations() []mutation {
 	return []mutation{
 		{
 			"span-ignored", "C15: the inputs of a yes held together",
-			[]edit{always(tears, "isWhole || !v.Allowed()")},
+			[]edit{always(tears, "isWhole || in.areCopies")},
 			inNodes("TestWholeCases"),
 		},
 		{
@@ -58,7 +58,7 @@ func spanMutations() []mutation {
 		},
 		{
 			"span-earlier", "C15: a yes that the earlier value gave needs no read",
-			[]edit{never(tears, "s.heldEarlier(q, settings, inputs, read)")},
+			[]edit{never(tears, "in.heldEarlier(operation)")},
 			inNodes("TestWholeCases"),
 		},
 		{

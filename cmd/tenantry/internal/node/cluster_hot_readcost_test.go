@@ -98,7 +98,7 @@ func TestUnknownUsersPushOutNoValue(t *testing.T) {
 
 // The inputs of one tenant fill most of the hot cache.
 func TestTenantsOfReadsPushOutNoInput(t *testing.T) {
-	const users = 45
+	const users = 42
 	withHotCluster(t, unaudited+"limits: {hot_bytes: 64KiB}", users, func(h *hotCluster) {
 		others := h.foreignTenants(15)
 		h.service.warmUp(h.testCluster, 1, others...)

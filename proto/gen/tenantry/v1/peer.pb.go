@@ -465,10 +465,11 @@ func (x *PeerCurrent) GetExtendsSpan() bool {
 
 // PeerQuestion is a question of EntitlementService.
 type PeerQuestion struct {
-	state     protoimpl.MessageState `protogen:"open.v1"`
-	Type      PeerQuestion_Type      `protobuf:"varint,1,opt,name=type,proto3,enum=tenantry.v1.PeerQuestion_Type" json:"type,omitempty"`
-	Operation string                 `protobuf:"bytes,2,opt,name=operation,proto3" json:"operation,omitempty"`
-	UserId    string                 `protobuf:"bytes,3,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Type  PeerQuestion_Type      `protobuf:"varint,1,opt,name=type,proto3,enum=tenantry.v1.PeerQuestion_Type" json:"type,omitempty"`
+	// 1 to 200. The owner reads each input once for all of them.
+	Operations []string `protobuf:"bytes,2,rep,name=operations,proto3" json:"operations,omitempty"`
+	UserId     string   `protobuf:"bytes,3,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
 	// Empty if the question has none.
 	Quantity string `protobuf:"bytes,4,opt,name=quantity,proto3" json:"quantity,omitempty"`
 	// The user has chosen the tenant. If the user has no status there, the owner
@@ -517,11 +518,11 @@ func (x *PeerQuestion) GetType() PeerQuestion_Type {
 	return PeerQuestion_TYPE_UNSPECIFIED
 }
 
-func (x *PeerQuestion) GetOperation() string {
+func (x *PeerQuestion) GetOperations() []string {
 	if x != nil {
-		return x.Operation
+		return x.Operations
 	}
-	return ""
+	return nil
 }
 
 func (x *PeerQuestion) GetUserId() string {
@@ -552,7 +553,7 @@ func (x *PeerQuestion) GetHidesBalance() bool {
 	return false
 }
 
-// PeerVerdict answers a PeerQuestion. The fields are as in AuthorizeResponse.
+// PeerVerdict answers one operation of a PeerQuestion. The fields are as in AuthorizeResponse.
 type PeerVerdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty if the answer is yes.
@@ -718,14 +719,15 @@ type PeerResult struct {
 	// The result for the client, without node and epoch. Absent if deferred, except for
 	// last_resort.
 	Result *BatchGetResult `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
-	// The read needs the origin. Repeat it without no_wait.
+	// The read needs the origin, or is too large to share a call. Repeat it without no_wait.
 	Deferred bool `protobuf:"varint,2,opt,name=deferred,proto3" json:"deferred,omitempty"`
 	// Milliseconds until the entry expires. 0 if the node did not keep it.
 	LeftMs uint64 `protobuf:"varint,4,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
 	// Repeats for_decision of the read. Only release 0.8.0 reads it.
 	ForDecision bool `protobuf:"varint,5,opt,name=for_decision,json=forDecision,proto3" json:"for_decision,omitempty"`
-	// The answer to a question. result has its freshness, or an error instead.
-	Verdict *PeerVerdict `protobuf:"bytes,6,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	// The answers to the operations of a question, in their order. result has their freshness, or
+	// an error instead.
+	Verdicts []*PeerVerdict `protobuf:"bytes,6,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
 	// The other side while the origin contradicts result, or has yet to show what it grants.
 	// Only for both_sides.
 	OriginSide *PeerSide `protobuf:"bytes,7,opt,name=origin_side,json=originSide,proto3" json:"origin_side,omitempty"`
@@ -808,9 +810,9 @@ func (x *PeerResult) GetForDecision() bool {
 	return false
 }
 
-func (x *PeerResult) GetVerdict() *PeerVerdict {
+func (x *PeerResult) GetVerdicts() []*PeerVerdict {
 	if x != nil {
-		return x.Verdict
+		return x.Verdicts
 	}
 	return nil
 }
@@ -2590,10 +2592,12 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"patienceMs\"d\n" +
 	"\vPeerCurrent\x122\n" +
 	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\x12!\n" +
-	"\fextends_span\x18\x02 \x01(\bR\vextendsSpan\"\xc1\x02\n" +
+	"\fextends_span\x18\x02 \x01(\bR\vextendsSpan\"\xc3\x02\n" +
 	"\fPeerQuestion\x122\n" +
-	"\x04type\x18\x01 \x01(\x0e2\x1e.tenantry.v1.PeerQuestion.TypeR\x04type\x12\x1c\n" +
-	"\toperation\x18\x02 \x01(\tR\toperation\x12\x17\n" +
+	"\x04type\x18\x01 \x01(\x0e2\x1e.tenantry.v1.PeerQuestion.TypeR\x04type\x12\x1e\n" +
+	"\n" +
+	"operations\x18\x02 \x03(\tR\n" +
+	"operations\x12\x17\n" +
 	"\auser_id\x18\x03 \x01(\tR\x06userId\x12\x1a\n" +
 	"\bquantity\x18\x04 \x01(\tR\bquantity\x12!\n" +
 	"\fstatus_first\x18\x05 \x01(\bR\vstatusFirst\x12#\n" +
@@ -2618,14 +2622,14 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\aresults\x18\x01 \x03(\v2\x17.tenantry.v1.PeerResultR\aresults\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x06R\x05epoch\x12\x14\n" +
-	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xd0\x03\n" +
+	"\x05rules\x18\x04 \x01(\rR\x05rules\"\xd2\x03\n" +
 	"\n" +
 	"PeerResult\x123\n" +
 	"\x06result\x18\x01 \x01(\v2\x1b.tenantry.v1.BatchGetResultR\x06result\x12\x1a\n" +
 	"\bdeferred\x18\x02 \x01(\bR\bdeferred\x12\x17\n" +
 	"\aleft_ms\x18\x04 \x01(\x04R\x06leftMs\x12!\n" +
-	"\ffor_decision\x18\x05 \x01(\bR\vforDecision\x122\n" +
-	"\averdict\x18\x06 \x01(\v2\x18.tenantry.v1.PeerVerdictR\averdict\x126\n" +
+	"\ffor_decision\x18\x05 \x01(\bR\vforDecision\x124\n" +
+	"\bverdicts\x18\x06 \x03(\v2\x18.tenantry.v1.PeerVerdictR\bverdicts\x126\n" +
 	"\vorigin_side\x18\a \x01(\v2\x15.tenantry.v1.PeerSideR\n" +
 	"originSide\x12'\n" +
 	"\x0fdefinition_hash\x18\b \x01(\x06R\x0edefinitionHash\x12\x1b\n" +
@@ -2837,7 +2841,7 @@ var file_tenantry_v1_peer_proto_depIdxs = []int32{
 	0,  // 5: tenantry.v1.PeerQuestion.type:type_name -> tenantry.v1.PeerQuestion.Type
 	8,  // 6: tenantry.v1.PeerServiceGetResponse.results:type_name -> tenantry.v1.PeerResult
 	34, // 7: tenantry.v1.PeerResult.result:type_name -> tenantry.v1.BatchGetResult
-	6,  // 8: tenantry.v1.PeerResult.verdict:type_name -> tenantry.v1.PeerVerdict
+	6,  // 8: tenantry.v1.PeerResult.verdicts:type_name -> tenantry.v1.PeerVerdict
 	10, // 9: tenantry.v1.PeerResult.origin_side:type_name -> tenantry.v1.PeerSide
 	9,  // 10: tenantry.v1.PeerResult.span:type_name -> tenantry.v1.PeerSpan
 	10, // 11: tenantry.v1.PeerSpan.earlier:type_name -> tenantry.v1.PeerSide

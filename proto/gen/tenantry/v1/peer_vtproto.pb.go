@@ -380,12 +380,14 @@ func (m *PeerQuestion) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x1a
 	}
-	if len(m.Operation) > 0 {
-		i -= len(m.Operation)
-		copy(dAtA[i:], m.Operation)
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Operation)))
-		i--
-		dAtA[i] = 0x12
+	if len(m.Operations) > 0 {
+		for iNdEx := len(m.Operations) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.Operations[iNdEx])
+			copy(dAtA[i:], m.Operations[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Operations[iNdEx])))
+			i--
+			dAtA[i] = 0x12
+		}
 	}
 	if m.Type != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Type))
@@ -626,15 +628,17 @@ func (m *PeerResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0x3a
 	}
-	if m.Verdict != nil {
-		size, err := m.Verdict.MarshalToSizedBufferVT(dAtA[:i])
-		if err != nil {
-			return 0, err
+	if len(m.Verdicts) > 0 {
+		for iNdEx := len(m.Verdicts) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.Verdicts[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0x32
 		}
-		i -= size
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
-		i--
-		dAtA[i] = 0x32
 	}
 	if m.ForDecision {
 		i--
@@ -929,9 +933,11 @@ func (m *PeerQuestion) SizeVT() (n int) {
 	if m.Type != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Type))
 	}
-	l = len(m.Operation)
-	if l > 0 {
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	if len(m.Operations) > 0 {
+		for _, s := range m.Operations {
+			l = len(s)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	l = len(m.UserId)
 	if l > 0 {
@@ -1033,9 +1039,11 @@ func (m *PeerResult) SizeVT() (n int) {
 	if m.ForDecision {
 		n += 2
 	}
-	if m.Verdict != nil {
-		l = m.Verdict.SizeVT()
-		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	if len(m.Verdicts) > 0 {
+		for _, e := range m.Verdicts {
+			l = e.SizeVT()
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	if m.OriginSide != nil {
 		l = m.OriginSide.SizeVT()
@@ -1949,7 +1957,7 @@ func (m *PeerQuestion) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 			}
 		case 2:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Operation", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Operations", wireType)
 			}
 			var stringLen uint64
 			for shift := uint(0); ; shift += 7 {
@@ -1977,7 +1985,7 @@ func (m *PeerQuestion) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Operation = string(dAtA[iNdEx:postIndex])
+			m.Operations = append(m.Operations, string(dAtA[iNdEx:postIndex]))
 			iNdEx = postIndex
 		case 3:
 			if wireType != 2 {
@@ -2632,7 +2640,7 @@ func (m *PeerResult) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 			m.ForDecision = bool(v != 0)
 		case 6:
 			if wireType != 2 {
-				return fmt.Errorf("proto: wrong wireType = %d for field Verdict", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field Verdicts", wireType)
 			}
 			var msglen int
 			for shift := uint(0); ; shift += 7 {
@@ -2659,10 +2667,8 @@ func (m *PeerResult) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			if m.Verdict == nil {
-				m.Verdict = &PeerVerdict{}
-			}
-			if err := m.Verdict.unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
+			m.Verdicts = append(m.Verdicts, &PeerVerdict{})
+			if err := m.Verdicts[len(m.Verdicts)-1].unmarshalVTDepth(dAtA[iNdEx:postIndex], dEpTh); err != nil {
 				return err
 			}
 			iNdEx = postIndex

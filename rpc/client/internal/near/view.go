@@ -58,31 +58,13 @@ func (m *Moment) Release() {
 	}
 }
 
-// Fields returns the fields of a fresh copy, and its age. They are empty without one, and if the
-// copy has none: then [Moment.Value] has the answer. They share memory with many other copies, so
-// clone the texts that outlive a call.
+// Fields returns the fields of a fresh copy of an input, and its age. They are empty without one.
+// They share memory with many other copies, so clone the texts that outlive a call.
 func (m *Moment) Fields(kind, key string) (decision.Fields, time.Duration) {
 	if m.tenant == nil {
 		return "", 0
 	}
 	return m.tenant.table.fields(entry{kind, key}, m.now)
-}
-
-// Value returns the JSON of a fresh copy, and its age. The caller owns it.
-func (m *Moment) Value(kind, key string) (_ []byte, age time.Duration, ok bool) {
-	if m.tenant == nil {
-		return nil, 0, false
-	}
-	t := &m.tenant.table
-	i := t.index(entry{kind, key})
-	if i < 0 {
-		return nil, 0, false
-	}
-	age, counts := t.head(i).term().age(m.now)
-	if !counts {
-		return nil, 0, false
-	}
-	return t.at(i).bytes(valuePart), age, true
 }
 
 func (t *table) fields(e entry, now Instant) (decision.Fields, time.Duration) {
@@ -101,9 +83,9 @@ func (t *table) fields(e entry, now Instant) (decision.Fields, time.Duration) {
 	return "", 0
 }
 
-var errNoFields = errors.New("an input has no fields")
+var errNoCopy = errors.New("an input has no copy")
 
-// Allows answers a question with yes or no, if each needed input has [Moment.Fields].
+// Allows answers a question with yes or no, if each needed input has a copy.
 func (v View) Allows(q *decision.Question) (allowed, isDecided bool) {
 	if v.tenant == nil {
 		return false, false
@@ -112,13 +94,13 @@ func (v View) Allows(q *decision.Question) (allowed, isDecided bool) {
 	defer v.tenant.mu.RUnlock()
 	hasAll := true // the rules ignore some errors
 	allowed, err := decision.Allows(q, v.Lease.Settings(),
-		func(in decision.Input, optional bool) (decision.Document, bool, error) {
+		func(in decision.Input, optional bool) (decision.Fields, bool, error) {
 			fields, _ := v.tenant.table.fields(entry{in.Kind, in.Key}, v.now)
 			if fields == "" {
 				hasAll = hasAll && optional
-				return decision.Document{}, false, errNoFields
+				return "", false, errNoCopy
 			}
-			return decision.Document{Fields: fields}, fields != Absent, nil
+			return fields, fields != Absent, nil
 		})
 	return allowed, hasAll && err == nil
 }
