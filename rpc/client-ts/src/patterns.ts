@@ -1,11 +1,11 @@
 /** A set of names, such as the permissions of a role. A "*" at the end of one stands for any text. */
 export class Patterns {
-  /** Both are sorted. No prefix begins with another, so only the last one up to a name can fit. */
-  readonly #names: string[];
+  readonly #names: Set<string>;
+  /** They are sorted, and none begins with another. So only the last one up to a name can fit. */
   readonly #prefixes: string[] = [];
 
   constructor(patterns: readonly string[]) {
-    this.#names = patterns.filter((pattern) => !pattern.endsWith("*")).sort();
+    this.#names = new Set(patterns.filter((pattern) => !pattern.endsWith("*")));
     const wildcards = patterns.filter((pattern) => pattern.endsWith("*"));
     for (const prefix of wildcards.map((pattern) => pattern.slice(0, -1)).sort()) {
       if (!this.#hasPrefixOf(prefix)) this.#prefixes.push(prefix);
@@ -13,7 +13,7 @@ export class Patterns {
   }
 
   covers(name: string): boolean {
-    return this.#hasPrefixOf(name) || lastUpTo(this.#names, name) === name;
+    return this.#names.has(name) || this.#hasPrefixOf(name);
   }
 
   #hasPrefixOf(name: string): boolean {

@@ -5,6 +5,8 @@ import type { Stats } from "./types.js";
 // Estimates of the heap. A test compares them with V8's figures.
 const SHARED_BYTES = 280;
 const ELEMENT_BYTES = 32;
+const GRANT_BYTES = 200;
+const PERMISSION_BYTES = 64; // with its place in a Set
 const WALLET_BYTES = 104;
 
 /** Returns the memory of a string. It takes two bytes for each character unless it is ASCII. */
@@ -72,6 +74,9 @@ export class Values {
     const text = stringBytes(json);
     if (kind === "credit-balance") return text + WALLET_BYTES;
     if (!this.#shared.has(kind)) return text;
-    return SHARED_BYTES + 2 * text + ELEMENT_BYTES * json.split(",").length;
+    const elements = json.split(",").length;
+    const isGrant = kind === "role" || kind === "plan";
+    const parts = isGrant ? GRANT_BYTES + PERMISSION_BYTES * elements : ELEMENT_BYTES * elements;
+    return SHARED_BYTES + 2 * text + parts;
   }
 }
