@@ -54,6 +54,7 @@ import (
 //
 //	after 1s   its outcome takes this long
 //	writer     Ann may write, and not read
+//	partial    with "no", she has a second role, which no node can read
 //	v1, v2, v3 the version of its value, or the highest one that it knows of
 //	recent     it has just had an event for Ann
 //	knows      it knows that a value from before the outage is old
@@ -107,6 +108,7 @@ func runCase(t *testing.T, given string) (result string) {
 		for i, m := range ms.all {
 			m.node.Set("acme", "role", "reader", fresh(`{"permissions":["docs.read"]}`))
 			m.node.Set("acme", "role", "writer", fresh(`{"permissions":["docs.write"]}`))
+			m.node.Fail("acme", "role", "lost", &cache.FaultError{Reason: "cold"})
 			switch n := nodes[i]; {
 			case n.is("dead"):
 				m.Kill()
@@ -208,6 +210,9 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 	if n.is("writer") {
 		value = []byte(`{"status":"active","roles":["writer"]}`)
 	}
+	if n.is("partial") {
+		opposite = []byte(`{"status":"suspended","roles":["reader","lost"]}`)
+	}
 	if n.is("no") {
 		value, opposite = opposite, value
 	}
@@ -244,7 +249,8 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 		case "after":
 			n.delay, _ = time.ParseDuration(words[i+1])
 		case "forwarder", "holder", "owner", "follower", "fresh", "dead", "no", "recent", "knows",
-			"hears", "heard", "old", "congested", "unmarked", "0.8", "ancient", "writer", n.delay.String():
+			"hears", "heard", "old", "congested", "unmarked", "0.8", "ancient", "writer", "partial",
+			n.delay.String():
 		default:
 			t.Fatalf("unknown word %q in %q", word, words)
 		}

@@ -40,7 +40,7 @@ func (c *cachedClient) get(ctx context.Context,
 		return nil, err
 	}
 	res := new(tenantryv1.PeerServiceGetResponse)
-	err = codec.Proto{}.Unmarshal(body, res)
+	err = res.UnmarshalVT(body) // the codec is strict with clients, and takes twice as long
 	if err != nil || len(res.GetResults()) != len(req.GetReads()) {
 		return nil, errInvalidResponse
 	}

@@ -2,6 +2,7 @@ package peers
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,10 @@ import (
 // Call [Peers.Add] for each read, and then [Group.Send] once. The zero value is an empty group. It
 // is not safe for concurrent use.
 type Group struct {
+	// The reads of a batch have the same owners. These are the last ones, and those that are up.
+	owners    []shard.Peer
+	reachable []*peer
+
 	shares []share
 	sent   time.Time
 	left   atomic.Int64  // reads without an outcome
@@ -30,7 +35,10 @@ type share struct {
 // Add adds a read or a question to a group. The owners of its tenant are asked in the given order.
 func (p *Peers) Add(g *Group, owners []shard.Peer, read *tenantryv1.PeerRead) *Read {
 	p.budget.deposit()
-	r := &Read{peers: p, group: g, request: read, owners: p.reachable(owners)}
+	if !slices.Equal(owners, g.owners) {
+		g.owners, g.reachable = owners, p.reachable(owners)
+	}
+	r := &Read{peers: p, group: g, request: read, owners: g.reachable}
 	if len(r.owners) == 0 {
 		return r
 	}

@@ -17,6 +17,7 @@ type holding struct {
 
 	hadStandIn  bool // even if an error has taken its place
 	isUnsettled bool // see [Answer.IsSettled]
+	hidesDenial bool // an owner has failed a batch, although it may deny some of its operations
 }
 
 // standsIn reports whether the caller would now end with a stand-in.
@@ -32,6 +33,7 @@ func (h *holding) add(a *Answer, read *tenantryv1.PeerRead) {
 			h.denied = append(h.denied, i)
 		}
 	}
+	h.hidesDenial = h.hidesDenial || (a.Verdicts == nil && isBatch(read))
 	outcome := a.outcome()
 	if outcome.StandsIn && !read.GetForDecision() {
 		// A read may get a STALE value that its owner knows to be old. The grace of another owner may
@@ -55,12 +57,22 @@ func (h *holding) add(a *Answer, read *tenantryv1.PeerRead) {
 	}
 }
 
-// contradicts reports whether an answer allows an operation that another one has denied. Only an
-// event is known to be later than a stand-in.
+// contradicts reports whether an answer allows an operation that another owner has denied, or may
+// have. Only an event is known to be later than a stand-in.
 func (h *holding) contradicts(a *Answer) bool {
-	allows := func(operation int) bool { return !denies(a.Verdicts[operation]) }
-	return a.Verdicts != nil && slices.ContainsFunc(h.denied, allows) &&
-		a.outcome().Grade != retry.FromEvent
+	if a.Verdicts == nil || (h.denied == nil && !h.hidesDenial) {
+		return false
+	}
+	allows := func(v *tenantryv1.PeerVerdict) bool { return !denies(v) }
+	switch outcome := a.outcome(); {
+	case outcome.Grade == retry.FromEvent:
+		return false
+	case outcome.IsWeak() && h.hidesDenial:
+		return slices.ContainsFunc(a.Verdicts, allows)
+	}
+	return slices.ContainsFunc(h.denied, func(i int) bool { return allows(a.Verdicts[i]) })
 }
+
+func isBatch(read *tenantryv1.PeerRead) bool { return len(read.GetQuestion().GetOperations()) > 1 }
 
 func denies(v *tenantryv1.PeerVerdict) bool { return len(v.GetReasons()) > 0 }

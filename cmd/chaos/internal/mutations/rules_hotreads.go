@@ -51,7 +51,7 @@ func hotReadMutations() []mutation {
 		},
 		{
 			"copy-after-verdict", "C17: a decision that limits the age ends older copies of its inputs",
-			[]edit{never(hotCopies, "(!hasVerdict || hasOtherBalance)")},
+			[]edit{never(hotCopies, "(c.lacksVerdict || c.hasOtherBalance)")},
 			inNodes("TestCurrentDecisionEndsTheCopyOfItsBalance"),
 		},
 		{

@@ -67,6 +67,10 @@ func retryMutations() []mutation {
 			[]edit{never("rpc/peers/get.go", "r.held.contradicts(&a)")}, cases,
 		},
 		{
+			"batch-error", "C18: the error of a batch hides no denial",
+			[]edit{never("rpc/peers/holding.go", "outcome.IsWeak() && h.hidesDenial")}, cases,
+		},
+		{
 			"twins-grace", "C18: only a FRESH answer replaces a known change",
 			[]edit{never(outcomeFile, "o.ChangedAt.After(other.ChangedAt)")},
 			unitTest{"rpc", "TestForwarderTakesNoGraceForAKnownChange"},
