@@ -75,7 +75,7 @@ func BenchmarkLibraries(b *testing.B) {
 		})
 	})
 	b.Run("nodejs", func(b *testing.B) {
-		js := startContestant(b, "node", "../../../rpc/client-ts/test/bench-crowd.mjs", file, node.URL)
+		js := startContestant(b, "node", crowdInNodeJS, file, node.URL)
 		size := js.run("fill", count)
 		loops.compare(b, []entrant{
 			{"map", js.side("map", count), count},
@@ -86,6 +86,8 @@ func BenchmarkLibraries(b *testing.B) {
 		reportLocal(b, count, func(count int) float64 { return js.run("half", count) })
 	})
 }
+
+const crowdInNodeJS = "../../../rpc/client-ts/test/bench-crowd.mjs"
 
 func crowdClient(b *testing.B, node *nodetest.Process, size int64) *client.Client {
 	return nodetest.NewClient(b, client.Config{
@@ -176,6 +178,20 @@ func handWritten(b *testing.B, questions []crowdQuestion, skewed []int) (*locked
 		}
 		tenants[crowdTenant(i)] = t
 	}
+	file, m := writeCrowd(b, tenants, questions, skewed), new(lockedMap)
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(text, m)
+	}
+	if err != nil {
+		b.Fatal(err)
+	}
+	return m, file
+}
+
+// writeCrowd returns a JSON file for a contestant.
+func writeCrowd(b *testing.B, tenants map[string]mapTenant, questions []crowdQuestion,
+	skewed []int) string {
 	var asked []map[string]any
 	for _, q := range questions {
 		asked = append(asked, map[string]any{
@@ -183,14 +199,10 @@ func handWritten(b *testing.B, questions []crowdQuestion, skewed []int) (*locked
 		})
 	}
 	text, err := json.Marshal(map[string]any{"tenants": tenants, "questions": asked, "skewed": skewed})
-	m := new(lockedMap)
-	if err == nil {
-		err = json.Unmarshal(text, m)
-	}
 	if err != nil {
 		b.Fatal(err)
 	}
-	return m, nodetest.WriteFile(b, "crowd.json", string(text))
+	return nodetest.WriteFile(b, "crowd.json", string(text))
 }
 
 // contestant is a process that answers questions on command.

@@ -1,4 +1,4 @@
-// A contestant of BenchmarkLibraries in cmd/tenantry/measure. Its arguments are a JSON file with
+// A contestant of the benchmarks in cmd/tenantry/measure. Its arguments are a JSON file with
 // tenants and questions, and the URL of a node. For each line "WAY N" on its input, it answers the
 // first N questions in one of the ways below, and prints a number. It fails on a wrong answer.
 
@@ -45,7 +45,7 @@ async function ask(client, questions, count, callers = 1) {
       const q = questions[next++];
       const allowed = await client.allowed(q.tenant, q.operation, q.user);
       if (allowed !== q.allowed) assert.fail(JSON.stringify(q));
-      if (next % 4096 === 0) await turn(); // for pongs
+      if (next % 1024 === 0) await turn(); // for pongs
     }
   };
   await Promise.all(Array.from({ length: callers }, caller));
@@ -64,7 +64,7 @@ const ways = {
     await ask(client, crowd.questions, count, 64);
     return client.stats().bytes;
   },
-  /** Prints the CPU time so far in microseconds, like the next two. */
+  /** Prints the CPU time so far in microseconds, like the next three. */
   async library(count) {
     await ask(client, crowd.questions, count);
     return cpu();
@@ -74,7 +74,18 @@ const ways = {
       const q = crowd.questions[i];
       const { allowed } = await client.authorize(q.tenant, q.operation, q.user);
       if (allowed !== q.allowed) assert.fail(JSON.stringify(q));
-      if (i % 4096 === 0) await turn(); // for pongs
+      if (i % 1024 === 0) await turn(); // for pongs
+    }
+    return cpu();
+  },
+  /** Asks the first 200 questions in one call, N times. They must be about one user. */
+  async menu(count) {
+    const menu = crowd.questions.slice(0, 200);
+    const operations = menu.map((q) => q.operation);
+    for (let i = 0; i < count; i++) {
+      const all = await client.authorizeMany(menu[0].tenant, operations, menu[0].user);
+      if (menu.some((q, j) => all[j].allowed !== q.allowed)) assert.fail(JSON.stringify(all));
+      await turn(); // for pongs
     }
     return cpu();
   },
@@ -84,6 +95,11 @@ const ways = {
       if (mapAllows(q) !== q.allowed) assert.fail(JSON.stringify(q));
     }
     return cpu();
+  },
+  /** Prints how many decisions have asked a node so far. */
+  async remote(count) {
+    await ask(client, crowd.questions, count);
+    return client.stats().remoteDecisions;
   },
   /** Asks the next skewed questions with half the room, and prints how many were local. */
   async half(count) {

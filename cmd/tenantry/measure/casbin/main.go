@@ -1,4 +1,4 @@
-// Command casbin is a yardstick of BenchmarkLibraries in cmd/tenantry/measure. It is a module of its
+// Command casbin is a yardstick of the benchmarks in cmd/tenantry/measure. It is a module of its
 // own, so that the product does not depend on Casbin.
 //
 // Its argument is a JSON file with tenants and questions. For each line "plain N" or "cached N" on
