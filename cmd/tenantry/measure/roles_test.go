@@ -251,8 +251,8 @@ func measureForwardedMenus(b *testing.B, origin string) {
 	}
 }
 
-// measureForwardedBatchGet reads 1,000 entries in a call, at an owner and at a node that is none and
-// has no hot cache. The figures are the CPU time of all nodes.
+// measureForwardedBatchGet reads 1,000 entries in a call, at an owner and at another node
+// without a hot cache. The figures are the CPU time of all nodes.
 func measureForwardedBatchGet(b *testing.B) {
 	url := nodetest.StartOrigin(b, &settings{count: benchKeys})
 	const config = "origin: {max_lag: 0s}\nlimits: {hot_bytes: 0B}"
@@ -282,7 +282,7 @@ func measureForwardedBatchGet(b *testing.B) {
 	})
 }
 
-// measureBusyCaller compares the wait of a current decision with that of a current read, which
+// measureBusyCaller compares how long a current decision and a current read wait. The read
 // needs one proof. The caller makes no pause, so the node paces its proofs.
 func measureBusyCaller(b *testing.B, c *currentRig) {
 	decider := nodetest.NewDecider(b, c.nodes[0])

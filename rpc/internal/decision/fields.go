@@ -57,7 +57,7 @@ func (f Fields) Check(in Input, o Options) (err error) {
 // user is a user-status.
 type user struct {
 	status  string
-	account string      // empty if the user has none, or if it is unusable
+	account string      // empty if it is missing or unusable
 	roles   packed.List // distinct
 }
 
@@ -127,7 +127,7 @@ func (f Fields) balance(key string, mayBeUnlimited bool) (b balance, _ error) {
 		return b, err
 	}
 	b.unlimited = rest[0] != 0 && mayBeUnlimited
-	b.unpack(rest[1:])
+	unpackAmount(rest[1:], &b.amount)
 	if b.text == "" && !b.unlimited {
 		return balance{}, &UnusableError{KindCreditBalance, key, "availableCredits"}
 	}
@@ -137,7 +137,7 @@ func (f Fields) balance(key string, mayBeUnlimited bool) (b balance, _ error) {
 func (f Fields) cost(operation string) (cost amount, _ error) {
 	rest, err := f.open(Input{KindCreditConfig, operation}, "")
 	if err == nil {
-		cost.unpack(rest)
+		unpackAmount(rest, &cost)
 	}
 	return cost, err
 }
@@ -154,15 +154,15 @@ func Amount(kind, key string, document []byte) (string, error) {
 	return cost.text, err
 }
 
-func (a *amount) pack(list []byte) []byte {
+func appendAmount(list []byte, a amount) []byte {
 	list = append(list, flag(a.negative))
 	list = packed.Append(list, a.text)
 	list = packed.Append(list, a.digits)
 	return binary.AppendVarint(list, a.exponent)
 }
 
-// unpack fills a in place, because copies of it would take longer than the rest.
-func (a *amount) unpack(list packed.List) {
+// unpackAmount fills a in place, because copies of it would take longer than the rest.
+func unpackAmount(list packed.List, a *amount) {
 	a.negative = list[0] != 0
 	a.text, list = list[1:].Cut()
 	a.digits, list = list.Cut()

@@ -27,7 +27,8 @@ const usualFields = 128
 
 func unusable(member string) Fields { return Fields(packed.Append(nil, member)) }
 
-// appendUnusable begins the fields. The member is one that matters only under some settings.
+// appendUnusable begins the fields of a document with a member that matters only under some
+// settings.
 func appendUnusable(list []byte, member string, isUsable bool) []byte {
 	if isUsable {
 		member = ""
@@ -120,7 +121,7 @@ func parseCost(document []byte) Fields {
 	if !ok {
 		return unusable("cost")
 	}
-	return Fields(cost.pack(packed.Append(make([]byte, 0, usualFields), "")))
+	return Fields(appendAmount(packed.Append(make([]byte, 0, usualFields), ""), cost))
 }
 
 func parseBalance(document []byte) Fields {
@@ -140,5 +141,5 @@ func parseBalance(document []byte) Fields {
 		// An unlimited balance may lack its credits, but they must not be wrong.
 		available, isUnlimited = amount{}, isUnlimited && isNull(credits)
 	}
-	return Fields(available.pack(append(list, flag(isUnlimited))))
+	return Fields(appendAmount(append(list, flag(isUnlimited)), available))
 }

@@ -14,7 +14,7 @@ import (
 // The patterns are in the order of their stems, and none covers another. So of all patterns, only
 // the last one whose stem is not after a name can cover that name.
 //
-// The set begins with the offset of each pattern, and that of its own end. The zero value is empty.
+// The set begins with the offsets of its patterns and of its end. The zero value is empty.
 type sorted string
 
 const offsetBytes = 4

@@ -65,7 +65,8 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte(`{"status":"active","roles":["a",1,"a"],"account":7}`), "")
 	f.Add([]byte(`{"cost":"1.50","availableCredits":-1e3,"unlimited":"t"}`), "")
 	f.Fuzz(func(t *testing.T, document []byte, operation string) {
-		s := Settings{Options: Options{Payer: PayerAccount, Plan: true, Exceptions: true, Unlimited: true}}
+		var s Settings
+		s.Options = Options{Payer: PayerAccount, Plan: true, Exceptions: true, Unlimited: true}
 		for _, kind := range InputKinds() {
 			item := Item{Fields: Parse(kind, document)}
 			_ = item.Fields.Check(Input{Kind: kind}, s.Options)

@@ -35,7 +35,7 @@ type inputs struct {
 	entries []dispatch.Input
 	notes   []note              // one for each entry
 	places  map[request.Key]int // empty while the entries are few
-	next    int                 // the place after that of the last search
+	next    int                 // the place after the last result of get
 
 	runs  int   // of the rules, so far
 	used  []int // the places that the last run has read

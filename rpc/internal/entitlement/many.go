@@ -75,7 +75,7 @@ func (s *Service) AuthorizeMany(ctx context.Context,
 	res := &tenantryv1.AuthorizeManyResponse{
 		Freshness: all.Freshness.ToProto(s.dispatcher), Rules: decision.Rules,
 	}
-	res.Freshness.Token = nil // that of an owner is for this node alone
+	res.Freshness.Token = nil // an owner sends one for the hot cache
 	for i, v := range all.Each() {
 		res.Results = append(res.Results, &tenantryv1.AuthorizeManyResult{
 			Operation: req.GetOperations()[i], Allowed: v.Allowed(), Reasons: v.Reasons,

@@ -91,7 +91,8 @@ func (t *tear) reach(other cache.Span) {
 // heldEarlier reports whether the states before the latest grants give a whole yes too. So a role's
 // new permission costs its other permissions no read.
 func (in *inputs) heldEarlier(operation string) bool {
-	if !slices.ContainsFunc(in.used, func(place int) bool { return in.entries[place].Earlier != nil }) {
+	hasEarlier := func(place int) bool { return in.entries[place].Earlier != nil }
+	if !slices.ContainsFunc(in.used, hasEarlier) {
 		return false
 	}
 	for _, place := range in.used {

@@ -15,28 +15,7 @@ const (
 
 // currentMutations break the rules for current answers. Other answers stay right.
 func currentMutations() []mutation {
-	return []mutation{
-		{
-			"current-proof", "C16: the proof begins after the request",
-			[]edit{swap(outboxPackage+"/fence.go", "f.proofs.newest().After(t)",
-				"t.Sub(f.proofs.newest()) < time.Second")},
-			trial{"", onTables},
-		},
-		{
-			"current-joined-proof", "C16: a read joins no proof that began before its request",
-			[]edit{swap(outboxPackage+"/fence.go", "p.began.After(t)", "!p.began.IsZero()")},
-			unitTest{outboxPackage, "TestFenceJoinsOnlyAProofThatBeganAfterItsRequest"},
-		},
-		{
-			"current-fence", "C16: the fence of the bus begins after the request",
-			[]edit{swap("shard/current.go", "!l.start.Before(t)", "t.Sub(l.start) < time.Second")},
-			unitTest{"shard", "TestReadJoinsOnlyAFenceThatBeganAfterItsRequest"},
-		},
-		{
-			"current-joined-fence", "C16: a read joins no fence that began before its request",
-			[]edit{swap("shard/current.go", "!f.presentSince.Before(t)", "!f.presentSince.IsZero()")},
-			unitTest{"shard", "TestReadJoinsOnlyAFenceThatBeganAfterItsRequest"},
-		},
+	return append(proofTimeMutations(), []mutation{
 		{
 			"current-doubt", "C16: after a doubt, a read within the bound does not count",
 			[]edit{always("cache/current.go", "e.Generation == f.generation()")},
@@ -122,6 +101,33 @@ func currentMutations() []mutation {
 			"current-copy", "Libraries: no copy answers a current call",
 			[]edit{swap("rpc/client/client.go", "c.maxAge != nil || c.current", "c.maxAge != nil")},
 			unitTest{"rpc/client", "TestCurrentUsesNoCopy"},
+		},
+	}...)
+}
+
+// proofTimeMutations let a current read take a proof that began too early.
+func proofTimeMutations() []mutation {
+	return []mutation{
+		{
+			"current-proof", "C16: the proof begins after the request",
+			[]edit{swap(outboxPackage+"/fence.go", "f.proofs.newest().After(t)",
+				"t.Sub(f.proofs.newest()) < time.Second")},
+			trial{"", onTables},
+		},
+		{
+			"current-joined-proof", "C16: a read joins no proof that began before its request",
+			[]edit{swap(outboxPackage+"/fence.go", "p.began.After(t)", "!p.began.IsZero()")},
+			unitTest{outboxPackage, "TestFenceJoinsOnlyAProofThatBeganAfterItsRequest"},
+		},
+		{
+			"current-fence", "C16: the fence of the bus begins after the request",
+			[]edit{swap("shard/current.go", "!l.start.Before(t)", "t.Sub(l.start) < time.Second")},
+			unitTest{"shard", "TestReadJoinsOnlyAFenceThatBeganAfterItsRequest"},
+		},
+		{
+			"current-joined-fence", "C16: a read joins no fence that began before its request",
+			[]edit{swap("shard/current.go", "!f.presentSince.Before(t)", "!f.presentSince.IsZero()")},
+			unitTest{"shard", "TestReadJoinsOnlyAFenceThatBeganAfterItsRequest"},
 		},
 	}
 }

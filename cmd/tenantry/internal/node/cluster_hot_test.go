@@ -228,12 +228,12 @@ func TestDebitReplacesACopy(t *testing.T) {
 func TestOwnersVerdictOvertakesTheFeed(t *testing.T) {
 	t.Parallel()
 	for name, askOwner := range map[string]func(*hotCluster) reply{
-		"current":           func(h *hotCluster) reply { return h.authorize(0, 1, "&current=true") },
-		"a current batch":   func(h *hotCluster) reply { return h.authorizeMany(0, "&current=true", 1, 2) },
-		"another batch":     func(h *hotCluster) reply { return h.authorizeMany(0, "", 1, 2) },
-		"an invented batch": func(h *hotCluster) reply { return h.authorizeMany(0, "", 99, 1) },
-		"another cost":      func(h *hotCluster) reply { return h.authorize(0, 2, "") },
-		"an invented cost":  func(h *hotCluster) reply { return h.authorize(0, 99, "&current=true") },
+		"current":          func(h *hotCluster) reply { return h.authorize(0, 1, "&current=true") },
+		"a current batch":  func(h *hotCluster) reply { return h.authorizeMany(0, "current=true", 1, 2) },
+		"another batch":    func(h *hotCluster) reply { return h.authorizeMany(0, "", 1, 2) },
+		"a partial batch":  func(h *hotCluster) reply { return h.authorizeMany(0, "", 99, 1) },
+		"another cost":     func(h *hotCluster) reply { return h.authorize(0, 2, "") },
+		"an invented cost": func(h *hotCluster) reply { return h.authorize(0, 99, "&current=true") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withHotCluster(t, crmLive, 1, func(h *hotCluster) {

@@ -128,7 +128,7 @@ func TestAwaitProofWithALongTTL(t *testing.T) {
 			p.proofs.end(nil)
 		}()
 		time.Sleep(time.Second)
-		if err := p.AwaitProof(t.Context(), time.Now()); err != nil || time.Since(start) != 2*time.Second {
+		if err := p.AwaitProof(t.Context(), start); err != nil || time.Since(start) != 2*time.Second {
 			t.Errorf("got %v after %v, want an early proof", err, time.Since(start))
 		}
 	})
@@ -148,7 +148,8 @@ func TestAwaitSlowProof(t *testing.T) {
 			start := time.Now()
 			time.AfterFunc(900*ms, func() { f.proofs.begin() })
 			time.AfterFunc(900*ms+c.takes, func() { f.proofs.end(nil) })
-			if err := f.AwaitProof(t.Context(), time.Now()); !errors.Is(err, c.err) || time.Since(start) != c.want {
+			err := f.AwaitProof(t.Context(), time.Now())
+			if !errors.Is(err, c.err) || time.Since(start) != c.want {
 				t.Errorf("%v: got %v after %v", c, err, time.Since(start))
 			}
 		})
