@@ -119,7 +119,7 @@ func outageMutations() []mutation {
 		},
 		{
 			"late-knowledge", "C18: after a stand-in, an owner says at once what it has in memory",
-			[]edit{never("rpc/peers/get.go", "o.answer.Result != nil")}, cases,
+			[]edit{{"rpc/peers/get.go", "o.answer.Result != nil {", "!BROKEN && OLD"}}, cases,
 		},
 		{
 			"idle-third-node", "C18: a forwarder reads the origin if its owners cannot",
