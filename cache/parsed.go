@@ -32,8 +32,8 @@ func (s *store) withParsed(side Side) Side {
 	return side
 }
 
-// payload estimates the bytes that an entry needs for an item. A parsed form is at most about as
-// long as its value.
+// payload estimates the bytes that an entry needs for an item. The parsed form of a role is about
+// as long as its value, and others are shorter.
 func (k *Kind) payload(key string, value []byte) int {
 	if k.IsInput {
 		return len(key) + 2*len(value)

@@ -53,6 +53,7 @@ import (
 // Further words describe a node:
 //
 //	after 1s   its outcome takes this long
+//	contested  her role is in a dispute that changes no verdict
 //	writer     Ann may write, and not read
 //	partial    with "no", she has a second role, which no node can read
 //	v1, v2, v3 the version of its value, or the highest one that it knows of
@@ -112,6 +113,11 @@ func runCase(t *testing.T, given string) (result string) {
 			switch n := nodes[i]; {
 			case n.is("dead"):
 				m.Kill()
+			case n.is("contested"):
+				role := fresh(`{"permissions":["docs.read"]}`)
+				role.State = cache.Provisional
+				role.Origin = &cache.Side{Value: []byte(`{"permissions":["docs.read","other"]}`)}
+				m.node.Set("acme", "role", "reader", role)
 			case n.is("0.8"):
 				ms.withOlderRules(m)
 			case n.is("ancient"):
@@ -250,7 +256,7 @@ func newScriptedNode(t *testing.T, words []string) *scriptedNode {
 			n.delay, _ = time.ParseDuration(words[i+1])
 		case "forwarder", "holder", "owner", "follower", "fresh", "dead", "no", "recent", "knows",
 			"hears", "heard", "old", "congested", "unmarked", "0.8", "ancient", "writer", "partial",
-			n.delay.String():
+			"contested", n.delay.String():
 		default:
 			t.Fatalf("unknown word %q in %q", word, words)
 		}

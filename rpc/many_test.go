@@ -121,6 +121,7 @@ func TestOwnerDefersTheBatchesThatWouldDelayACall(t *testing.T) {
 			req.Reads = append(req.Reads, &tenantryv1.PeerRead{
 				Tenant: "acme", Question: &tenantryv1.PeerQuestion{
 					Type: tenantryv1.PeerQuestion_TYPE_AUTHORIZE, UserId: "ann", Operations: operations,
+					IsBatch: len(operations) > 1,
 				},
 			})
 		}

@@ -24,6 +24,27 @@ func batchSizes(calls []getCall) (sizes []int) {
 	return sizes
 }
 
+// A node refuses a request above 2 MiB, with the reads of all tenants in it.
+func TestLargeReadsShareNoOversizedCall(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		var g Group
+		var reads []*Read
+		for range 50 {
+			read := &tenantryv1.PeerRead{Tenant: "t", After: make([]byte, 100<<10)}
+			reads = append(reads, c.Add(&g, c.owners, read))
+		}
+		g.Send(t.Context())
+		for _, r := range reads {
+			if _, err := r.Await(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := batchSizes(c.nodes[0].takeCalls()); slices.Max(got) != 10 {
+			t.Errorf("calls with %v reads of 100 KiB", got)
+		}
+	})
+}
+
 func TestConcurrentReadsShareCalls(t *testing.T) {
 	inBubble(t, 1, func(t *testing.T, c *cluster) {
 		const callTime = 50 * time.Millisecond

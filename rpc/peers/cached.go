@@ -104,6 +104,8 @@ const (
 	// maxBatch is the maximum number of items in a call, as the protocol defines it. Further items
 	// wait for the next call.
 	maxBatch = 1000
+	// maxBatchBytes keeps a call below the limit of a request. A batch of decisions may have 100 KiB.
+	maxBatchBytes = 1 << 20
 	// minSlowCall is the least time after which a call is slow, so that another one may start. In a
 	// typical network, calls take a fraction of it.
 	minSlowCall = time.Millisecond
@@ -115,6 +117,7 @@ const (
 type batcher[T any] struct {
 	// call makes one call for up to maxBatch items and delivers their results.
 	call      func(items []T)
+	size      func(T) int          // nil if items are small
 	slowCall  func() time.Duration // needed if maxCalls is above 1
 	tasks     *tasks
 	maxCalls  int // concurrent calls
@@ -191,12 +194,23 @@ func (b *batcher[T]) run() {
 	}
 }
 
+// fitting returns how many of the queued items fit into a call. The caller holds mu.
+func (b *batcher[T]) fitting() int {
+	n := min(len(b.queue), maxBatch)
+	for i, bytes := 0, 0; i < n && b.size != nil; i++ {
+		if bytes += b.size(b.queue[i]); bytes > maxBatchBytes {
+			return max(i, 1)
+		}
+	}
+	return n
+}
+
 // next returns the items of the next call. With an empty queue, it returns nil and ends the
 // caller's call.
 func (b *batcher[T]) next() []T {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	n := min(len(b.queue), maxBatch)
+	n := b.fitting()
 	if n == 0 {
 		b.inFlight--
 		return nil

@@ -1,8 +1,6 @@
 package peers
 
 import (
-	"slices"
-
 	tenantryv1 "github.com/tenantry/tenantry/proto/gen/tenantry/v1"
 	"github.com/tenantry/tenantry/rpc/internal/retry"
 )
@@ -13,11 +11,9 @@ type holding struct {
 	outcome retry.Outcome          // of answer
 	callers retry.Outcome          // see [Read.HoldStandIn]
 	values  []*tenantryv1.PeerSide // see [Answer.Others]
-	denied  []int                  // the operations that any answer has denied
 
 	hadStandIn  bool // even if an error has taken its place
 	isUnsettled bool // see [Answer.IsSettled]
-	hidesDenial bool // an owner has failed a batch, although it may deny some of its operations
 }
 
 // standsIn reports whether the caller would now end with a stand-in.
@@ -28,12 +24,6 @@ func (h *holding) standsIn() bool {
 
 // add considers the answer to a read.
 func (h *holding) add(a *Answer, read *tenantryv1.PeerRead) {
-	for i, v := range a.Verdicts {
-		if denies(v) {
-			h.denied = append(h.denied, i)
-		}
-	}
-	h.hidesDenial = h.hidesDenial || (a.Verdicts == nil && isBatch(read))
 	outcome := a.outcome()
 	if outcome.StandsIn && !read.GetForDecision() {
 		// A read may get a STALE value that its owner knows to be old. The grace of another owner may
@@ -56,23 +46,3 @@ func (h *holding) add(a *Answer, read *tenantryv1.PeerRead) {
 		h.values = append(h.values, a.OriginSide)
 	}
 }
-
-// contradicts reports whether an answer allows an operation that another owner has denied, or may
-// have. Only an event is known to be later than a stand-in.
-func (h *holding) contradicts(a *Answer) bool {
-	if a.Verdicts == nil || (h.denied == nil && !h.hidesDenial) {
-		return false
-	}
-	allows := func(v *tenantryv1.PeerVerdict) bool { return !denies(v) }
-	switch outcome := a.outcome(); {
-	case outcome.Grade == retry.FromEvent:
-		return false
-	case outcome.IsWeak() && h.hidesDenial:
-		return slices.ContainsFunc(a.Verdicts, allows)
-	}
-	return slices.ContainsFunc(h.denied, func(i int) bool { return allows(a.Verdicts[i]) })
-}
-
-func isBatch(read *tenantryv1.PeerRead) bool { return len(read.GetQuestion().GetOperations()) > 1 }
-
-func denies(v *tenantryv1.PeerVerdict) bool { return len(v.GetReasons()) > 0 }

@@ -53,7 +53,7 @@ func Failure[T any](err error) Reply[T] {
 	_, isRuledOut := errors.AsType[*missedChangeError](err)
 	switch {
 	case errors.Is(err, peers.ErrNoOwner), errors.Is(err, peers.ErrOlderOwner),
-		errors.Is(err, peers.ErrOwnersDiffer):
+		errors.Is(err, peers.ErrNeedsEntries):
 	case isRuledOut: // that says nothing against the answer of this node
 		r.Grade = retry.Failed
 	default:

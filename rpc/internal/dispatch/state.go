@@ -31,8 +31,8 @@ func (r *Result) OwnerState() State {
 	return State{r.Remote.state}
 }
 
-// States returns the states of the inputs of a decision. A batch may have more than the header of a
-// token can count, so it reads them to the end.
+// States returns the states of the inputs of a decision. It ignores the count of the token, which
+// is too small for a batch.
 func (c *CombinedFreshness) States() (states []State) {
 	rest := c.token[min(len(c.token), tokenHeader):]
 	for len(rest) > 0 {

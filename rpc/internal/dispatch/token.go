@@ -22,6 +22,9 @@ import (
 // Entry is a hash of the names. Lag is the time in µs from asOf to readBy. Bit 0 of the flags
 // says that a version follows.
 //
+// The token of a batch of decisions may have more states than it can count. It goes only to another
+// node; see [CombinedFreshness.States].
+//
 // Tokens are not secret, and clients may forge them. That gives no more access than max_age and
 // min_version do.
 const (

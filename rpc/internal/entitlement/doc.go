@@ -3,7 +3,8 @@
 //
 // An owner of the tenant decides. Another node forwards the whole question in one hop, with all its
 // operations. It reads the inputs one by one only if the owner has older rules, other definitions,
-// or no answer. For a tenant that it often forwards, it decides from the copies of package hot.
+// or no answer, or if it must compare the versions of two owners. For a tenant that it often
+// forwards, it decides from the copies of package hot.
 //
 // A [Service] is safe for concurrent use. Its goroutines end before a call returns.
 package entitlement

@@ -130,8 +130,8 @@ func (in *inputs) add(name decision.Input, k request.Key) (place int) {
 	return place
 }
 
-// fetch reads an entry, and parses each of its values that did not come from memory. An invalid
-// name of a role is a mistake in the user's status.
+// fetch reads an entry, and parses both of its sides unless they come from memory. An invalid name
+// of a role is a mistake in the user's status.
 func (in *inputs) fetch(name decision.Input, e *dispatch.Input) {
 	q, kind := in.question, name.Kind
 	if kind == decision.KindRole && decision.KeyProblem(name.Key) != "" {
@@ -140,7 +140,7 @@ func (in *inputs) fetch(name decision.Input, e *dispatch.Input) {
 	}
 	e.Result, e.Err = in.read(e.Key)
 	e.Parsed = parse(kind, e.Value, e.Parsed)
-	e.Origin, e.Earlier = withParsed(kind, e.Origin), withParsed(kind, e.Earlier)
+	e.Origin = withParsed(kind, e.Origin)
 }
 
 // parse returns the parsed form of a value, which may have come with it. It is empty without one.

@@ -116,10 +116,17 @@ func (in *inputs) checkToken() error {
 // freshness counts the inputs that the rules have used as answers, and combines them. It ends the
 // use of the inputs.
 func (in *inputs) freshness(counter *dispatch.Dispatcher) dispatch.CombinedFreshness {
+	hasStandIn := false
 	for i := range in.entries {
 		if in.notes[i].lastRun == 0 {
 			in.entries[i].Err = errNotNeeded
+		} else if in.entries[i].StandsIn {
+			hasStandIn = true
 		}
 	}
-	return counter.Combine(in.entries, in.question.tokenStates())
+	f := counter.Combine(in.entries, in.question.tokenStates())
+	if in.question.isBatch { // the dispute of one operation must not hide the stand-in of the others
+		f.StandsIn = hasStandIn
+	}
+	return f
 }

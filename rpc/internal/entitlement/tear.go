@@ -96,7 +96,8 @@ func (in *inputs) heldEarlier(operation string) bool {
 		return false
 	}
 	for _, place := range in.used {
-		in.notes[place].isEarlier = true
+		e := &in.entries[place]
+		e.Earlier, in.notes[place].isEarlier = withParsed(e.Key.Kind, e.Earlier), true
 	}
 	defer func() {
 		for i := range in.notes {

@@ -63,12 +63,16 @@ func retryMutations() []mutation {
 			[]edit{always("rpc/internal/entitlement/decide.go", "first.Grade == retry.Fresh")}, cases,
 		},
 		{
-			"batch-denial", "C18: no owner's batch hides a denial in another's",
-			[]edit{never("rpc/peers/get.go", "r.held.contradicts(&a)")}, cases,
+			"batch-entries", "C18: after a stand-in or an error, a batch compares each input",
+			[]edit{never("rpc/peers/get.go", "!r.isFinal(a)")}, cases,
 		},
 		{
-			"batch-error", "C18: the error of a batch hides no denial",
-			[]edit{never("rpc/peers/holding.go", "outcome.IsWeak() && h.hidesDenial")}, cases,
+			"batch-dispute", "C18: a dispute hides no stand-in of a batch",
+			[]edit{skip("rpc/internal/entitlement/rules.go", "f.StandsIn = hasStandIn")}, cases,
+		},
+		{
+			"overruled-denial", "C18: a yes replaces a denial only after a comparison of each input",
+			[]edit{never("rpc/peers/get.go", "r.held.outcome.Denies")}, cases,
 		},
 		{
 			"twins-grace", "C18: only a FRESH answer replaces a known change",

@@ -467,7 +467,7 @@ func (x *PeerCurrent) GetExtendsSpan() bool {
 type PeerQuestion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Type  PeerQuestion_Type      `protobuf:"varint,1,opt,name=type,proto3,enum=tenantry.v1.PeerQuestion_Type" json:"type,omitempty"`
-	// 1 to 200. The owner reads each input once for all of them.
+	// One, or up to 200 with is_batch.
 	Operations []string `protobuf:"bytes,2,rep,name=operations,proto3" json:"operations,omitempty"`
 	UserId     string   `protobuf:"bytes,3,opt,name=user_id,json=userId,proto3" json:"user_id,omitempty"`
 	// Empty if the question has none.
@@ -476,7 +476,9 @@ type PeerQuestion struct {
 	// reads nothing else, and does not activate the tenant.
 	StatusFirst bool `protobuf:"varint,5,opt,name=status_first,json=statusFirst,proto3" json:"status_first,omitempty"`
 	// The caller does not get the balance, so a free operation need not wait for it.
-	HidesBalance  bool `protobuf:"varint,6,opt,name=hides_balance,json=hidesBalance,proto3" json:"hides_balance,omitempty"`
+	HidesBalance bool `protobuf:"varint,6,opt,name=hides_balance,json=hidesBalance,proto3" json:"hides_balance,omitempty"`
+	// The question is an AuthorizeMany. Its result has stands_in even beside a dispute.
+	IsBatch       bool `protobuf:"varint,7,opt,name=is_batch,json=isBatch,proto3" json:"is_batch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -549,6 +551,13 @@ func (x *PeerQuestion) GetStatusFirst() bool {
 func (x *PeerQuestion) GetHidesBalance() bool {
 	if x != nil {
 		return x.HidesBalance
+	}
+	return false
+}
+
+func (x *PeerQuestion) GetIsBatch() bool {
+	if x != nil {
+		return x.IsBatch
 	}
 	return false
 }
@@ -2592,7 +2601,7 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"patienceMs\"d\n" +
 	"\vPeerCurrent\x122\n" +
 	"\amax_age\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\x12!\n" +
-	"\fextends_span\x18\x02 \x01(\bR\vextendsSpan\"\xc3\x02\n" +
+	"\fextends_span\x18\x02 \x01(\bR\vextendsSpan\"\xde\x02\n" +
 	"\fPeerQuestion\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.tenantry.v1.PeerQuestion.TypeR\x04type\x12\x1e\n" +
 	"\n" +
@@ -2601,7 +2610,8 @@ const file_tenantry_v1_peer_proto_rawDesc = "" +
 	"\auser_id\x18\x03 \x01(\tR\x06userId\x12\x1a\n" +
 	"\bquantity\x18\x04 \x01(\tR\bquantity\x12!\n" +
 	"\fstatus_first\x18\x05 \x01(\bR\vstatusFirst\x12#\n" +
-	"\rhides_balance\x18\x06 \x01(\bR\fhidesBalance\"b\n" +
+	"\rhides_balance\x18\x06 \x01(\bR\fhidesBalance\x12\x19\n" +
+	"\bis_batch\x18\a \x01(\bR\aisBatch\"b\n" +
 	"\x04Type\x12\x14\n" +
 	"\x10TYPE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eTYPE_AUTHORIZE\x10\x01\x12\x0f\n" +

@@ -346,6 +346,16 @@ func (m *PeerQuestion) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.IsBatch {
+		i--
+		if m.IsBatch {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.HidesBalance {
 		i--
 		if m.HidesBalance {
@@ -951,6 +961,9 @@ func (m *PeerQuestion) SizeVT() (n int) {
 		n += 2
 	}
 	if m.HidesBalance {
+		n += 2
+	}
+	if m.IsBatch {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -2091,6 +2104,26 @@ func (m *PeerQuestion) unmarshalVTDepth(dAtA []byte, dEpTh int) error {
 				}
 			}
 			m.HidesBalance = bool(v != 0)
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IsBatch", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IsBatch = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
