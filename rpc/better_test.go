@@ -177,6 +177,9 @@ func (m *member) askAboutAnn(ctx context.Context, words []string) string {
 		if err != nil {
 			return describeResult(false, nil, err)
 		}
+		if len(res.GetResults()) != 2 {
+			return "a wrong number of results"
+		}
 		res.Freshness.Node = "" // each input may come from another node
 		result := describeResult(res.GetResults()[0].GetAllowed(), res.GetFreshness(), nil)
 		if res.GetResults()[1].GetAllowed() {

@@ -84,6 +84,8 @@ func TestReadJoinsOnlyAFenceThatBeganAfterItsRequest(t *testing.T) {
 		ask("the second input", first, took)
 		ask("a later request", time.Now(), 2*took)
 		waiting.Wait()
+		ask("a request after both", time.Now(), 3*took)
+		waiting.Wait()
 	})
 }
 

@@ -60,7 +60,7 @@ func hotMutations() []mutation {
 		{
 			"hot-uncovered", "C17: only a FRESH answer that the feed covers becomes a copy",
 			[]edit{always(hotFill, "t.feed.Covers(s.name, res, start, time.Now())")},
-			inNodes("TestOnlyFreshValuesAreCopied"),
+			inStore("TestOnlyAFreshAnswerBecomesACopy"),
 		},
 		{
 			"hot-strict", "C17: a question that limits the age goes to an owner",

@@ -131,7 +131,8 @@ func valueMutations() []mutation {
 		},
 		{
 			"skipped-balance", "Decisions: only free operations go without the balance",
-			[]edit{always("rpc/internal/decision/inputs.go", "cost.isFree()")},
+			[]edit{swap("rpc/internal/entitlement/rules.go", "optional && in.question.HidesBalance",
+				"name.Kind == decision.KindCreditBalance")},
 			unitTest{"rpc", "TestGatewayReadsOnlyANeededBalance"},
 		},
 		{

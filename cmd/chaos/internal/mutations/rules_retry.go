@@ -71,7 +71,7 @@ func retryMutations() []mutation {
 			[]edit{skip("rpc/internal/entitlement/rules.go", "f.StandsIn = hasStandIn")}, cases,
 		},
 		{
-			"overruled-denial", "C18: a yes replaces a denial only after a comparison of each input",
+			"unchecked-yes", "C18: a yes replaces a denial only after a comparison of each input",
 			[]edit{never("rpc/peers/get.go", "r.held.outcome.Denies")}, cases,
 		},
 		{

@@ -33,30 +33,31 @@ func (h *hotCluster) removeVersions() {
 	time.Sleep(10 * time.Second)
 }
 
-// A suspension ends, and begins again. The first change is still on its way.
+// An empty wallet is filled, and emptied again. The first change is still on its way. A change of
+// the status would not show this, because the owner holds a grant back until it has settled.
 func TestValueThatChangesBackKeepsItsCopy(t *testing.T) {
 	t.Parallel()
 	for name, ask := range map[string]func(*hotCluster) reply{
 		"a decision": func(h *hotCluster) reply { return h.authorize(0, 1, "&current=true") },
 		"a batch":    func(h *hotCluster) reply { return h.authorizeMany(0, "&current=true", 1) },
-		"a read":     func(h *hotCluster) reply { return h.entry("user-status/u0?current=true") },
+		"a read":     func(h *hotCluster) reply { return h.entry("credit-balance/u0?current=true") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withHotCluster(t, unaudited, 1, func(h *hotCluster) {
 				atOwner := *h
 				atOwner.front = h.owner
-				suspend := func(isSuspended bool) {
-					h.service.edit(h.tenant, func(t *crmTenant) { t.users[0].isSuspended = isSuspended })
-					atOwner.entry("user-status/u0?maxAge=0s")
+				setCredits := func(credits int) {
+					h.service.edit(h.tenant, func(t *crmTenant) { t.users[0].credits = credits })
+					atOwner.entry("credit-balance/u0?maxAge=0s")
 					time.Sleep(10 * time.Millisecond)
 				}
 				h.removeVersions()
 				h.heatUser(0)
-				suspend(true)
+				setCredits(0)
 				h.heatUser(0)
 				h.owner.feedDelay.Store(int64(lateFeed))
-				suspend(false)
-				suspend(true)
+				setCredits(100)
+				setCredits(0)
 				if r := ask(h); r.isYes() || r.status != http.StatusOK {
 					h.Fatal(r.body)
 				}
