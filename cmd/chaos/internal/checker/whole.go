@@ -151,9 +151,11 @@ func (a *answer) wasReplayed() bool {
 }
 
 func (a *answer) witness() witness {
+	// A commit long after its event is as silent as a late replica: the node has stopped asking.
+	isLate := a.next.Settled > a.next.At || a.restored || a.isBeyondMaxLag()
 	w := witness{
 		commit: a.commit, ended: a.next, announced: a.announced, readEarly: history.Never,
-		lingers:  (a.next.Settled > a.next.At || a.restored) && !a.replacedByVersion(),
+		lingers:  isLate && !a.replacedByVersion(),
 		deadline: a.commit.Begun + history.ShortLag(a.Bound),
 	}
 	w.ended.At = a.replaced

@@ -145,6 +145,18 @@ func TestLaggingReplicaMayTearWithoutVersions(t *testing.T) {
 	}
 }
 
+func TestCommitLongAfterItsEventMayTear(t *testing.T) {
+	for excess, want := range map[time.Duration]checker.Rule{0: checker.RuleTorn, time.Second: ""} {
+		found(t, []fact{roleForbids}, func(c *company) {
+			open := c.checker.MaxLag + excess
+			c.publish(c.transactLate(history.Delays{Transaction: open}, lacksRole)[0], false)
+			time.Sleep(open + time.Second)
+			c.announce(c.transact(rolePermits)...)
+			c.verdict("a yes", c.yes(fresh), want)
+		})
+	}
+}
+
 // The permission exists only while the price is high. A node that has missed the price sees the
 // same absence before and after it.
 func TestChangeAndItsUndoMayPassUnseen(t *testing.T) {
