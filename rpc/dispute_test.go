@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -170,6 +172,29 @@ func TestDecisionTakesTheAgreement(t *testing.T) {
 		if f := a.Freshness; err != nil || !a.Allowed || f.GetState() != tenantryv1.Freshness_FRESH ||
 			f.GetSource() != tenantryv1.Freshness_ORIGIN {
 			t.Errorf("got %+v, %v", a, err)
+		}
+	})
+}
+
+// A replayed event arrives while the entry is in doubt, so the other side is unknown at first.
+func TestDecisionNoticesThatTheUnknownSideIsAbsent(t *testing.T) {
+	bubble(t, 2, func(t *testing.T, ms *members) {
+		owner := ms.all[1].node
+		seedAuthorize(owner)
+		replayed := inDispute(activeRep, "")
+		replayed.Origin = &cache.Side{Unknown: true, Earlier: true}
+		owner.Set("t", "user-status", "ann", replayed)
+		var reads atomic.Int32
+		owner.Wait = func(_ context.Context, e rpctest.Entry) {
+			if e.Kind == "user-status" && reads.Add(1) == 2 { // this one waits for agreement
+				owner.Set(e.Tenant, e.Kind, e.Key, inDispute(activeRep, ""))
+				time.Sleep(1950 * time.Millisecond)
+				owner.Fail(e.Tenant, e.Kind, e.Key, cache.ErrBehind)
+			}
+		}
+		a, err := ms.all[1].client(t).Authorize(t.Context(), "t", createLead, "ann")
+		if err != nil || a.Allowed {
+			t.Errorf("got %+v, %v; want a no", a, err)
 		}
 	})
 }

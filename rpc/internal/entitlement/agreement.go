@@ -117,7 +117,8 @@ func awaitChange(ctx context.Context, inputs []dispatch.Input, read readInput) b
 	}
 }
 
-// haveSameSides compares two inputs in dispute.
+// haveSameSides compares two inputs in dispute. Neither an unknown side nor an absence has a value.
 func haveSameSides(a, b dispatch.Input) bool {
-	return bytes.Equal(a.Value, b.Value) && bytes.Equal(a.Origin.Value, b.Origin.Value)
+	return bytes.Equal(a.Value, b.Value) && bytes.Equal(a.Origin.Value, b.Origin.Value) &&
+		a.Origin.Unknown == b.Origin.Unknown
 }
