@@ -179,9 +179,12 @@ func (m *miss) announced(f *flight) (a Answer, ok bool) {
 	}
 	// A higher version that the origin has yet to show is at least as recent as the result. An origin
 	// that has shown it may have been restored since.
-	isAhead := f.hasHigherEvent() && !f.cached
+	isAhead := f.hasHigherEvent()
+	// A span needs only the origin's side to be recent, because a yes needs that side too.
+	hasReadSide := m.options.ExtendsSpan && a.Origin != nil && f.verdict.Finding == late.Contradicts
 	a.Age = now.Sub(f.start)
-	return a, isAhead && m.options.AsOf == 0 && a.Version >= m.options.MinVersion
+	return a, (isAhead || hasReadSide) && !f.cached && m.options.AsOf == 0 &&
+		a.Version >= m.options.MinVersion
 }
 
 // hasHigherEvent reports whether the event's side has a higher version than the result.

@@ -122,7 +122,8 @@ type ReadOptions struct {
 	RowsUnchanged bool
 	// OnlyPublished lets a Current read miss the unpublished changes of a kind with OptionalEvents.
 	OnlyPublished bool
-	// ExtendsSpan marks a Current read that no client has asked for. Any fence will do for it.
+	// ExtendsSpan marks a Current read, or one with a MaxAge of 0, that no client has asked for. Any
+	// fence will do for it.
 	ExtendsSpan bool
 	// HasOtherSource says that the caller can ask elsewhere if the origin fails. So it does not wait
 	// for the probe of an open breaker.
