@@ -157,6 +157,7 @@ func TestOnlyOtherReadsMakeAPoolBusy(t *testing.T) {
 			s.Errorf("at a silent server: %v", err)
 		}
 		time.Sleep(s.setUp)
+		synctest.Wait()
 		s.setUp = 0
 		for range 8 {
 			go func() { _ = s.read(time.Minute) }()
