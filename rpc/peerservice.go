@@ -146,7 +146,8 @@ func (b *peerBatch) decide(ctx context.Context, i int, read *tenantryv1.PeerRead
 	noWait bool) (ok bool) {
 	p := &b.peerResults[i]
 	if n := len(read.GetQuestion().GetOperations()); noWait && n > 1 {
-		if b.operations += n; b.operations > maxPeerOperations {
+		b.operations += n
+		if b.operations > maxPeerOperations {
 			return false
 		}
 	}

@@ -107,7 +107,8 @@ func TestEntryHasItsDraft(t *testing.T) {
 		d.Parsed = strings.Repeat("p", rapid.IntRange(0, 100_000).Draw(r, "parsed"))
 		e := d.Entry()
 		got := e.Draft()
-		if got.Parsed = e.Parsed(); !reflect.DeepEqual(got, d) {
+		got.Parsed = e.Parsed()
+		if !reflect.DeepEqual(got, d) {
 			r.Fatalf("got %.80v, want %.80v", got, d)
 		}
 		least := EntryBytes(len(d.Key) + len(d.Value) + len(d.Parsed) + len(d.ETag))

@@ -61,7 +61,8 @@ func (m *attempts) try(ctx context.Context, source readInput) *attempt {
 		return res, err
 	})
 	a.readAhead(ctx)
-	if a.err = ctx.Err(); a.err == nil {
+	a.err = ctx.Err()
+	if a.err == nil {
 		a.decision, a.err = a.decide()
 	}
 	if a.err == nil && len(a.tears) == 0 {

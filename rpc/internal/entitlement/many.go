@@ -40,7 +40,8 @@ func (d *Decision) collect(q *Question,
 	}
 	d.batch = make([]decision.Verdict, len(q.operations))
 	for i := range d.batch {
-		if d.batch[i], err = verdictOf(i); err != nil {
+		d.batch[i], err = verdictOf(i)
+		if err != nil {
 			return err
 		}
 	}
